@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -123,11 +122,6 @@ func (l *leader) createFirstToken(now time.Time) error {
 }
 
 func (c *Coordinator) revokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
-	if settings, note := c.fsm.settingsAndStandby(); settings.Fence.Standby() &&
-		settings.Level < clusterlevel.StandbyRecord && slices.Contains(note.GetTokens(), req.GetName()) {
-		return nil, kverr.Newf(kverr.Conflict, "below cluster level %d, this standby would copy the token again: revoke it at the source, or "+
-			"first run 'kring level raise' here", clusterlevel.StandbyRecord)
-	}
 	existed := c.fsm.tokens().encoded == nil && req.GetName() == access.Anonymous
 	for _, t := range c.fsm.tokens().encoded.GetTokens() {
 		existed = existed || t.GetName() == req.GetName()

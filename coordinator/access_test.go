@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/internal/adopt"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -95,7 +96,7 @@ func TestAdoptTokensAgain(t *testing.T) {
 	to := &kringv1.AccessList{Version: 4, Tokens: []*kringv1.Token{token("new"), token("root")}}
 	for cut := range adopt.AccessCommands(from, to) {
 		s := state.New()
-		s.Table = &ring.Table{Settings: ring.Settings{ClusterID: "k", Level: ring.TokenLevel}}
+		s.Table = &ring.Table{Settings: ring.Settings{ClusterID: "k", Level: clusterlevel.Tokens}}
 		s.Access = from
 		index := uint64(100)
 		apply := func(commands []*kringv1.CoordinatorCommand) {
@@ -125,12 +126,12 @@ func TestRebuildKeepsTokens(t *testing.T) {
 			open   bool
 			tokens []string
 		}{
-			{"known", &kringv1.KnownAccess{List: list}, false, ring.TokenLevel, false, []string{"root"}},
-			{"known, with identities", &kringv1.KnownAccess{List: list}, true, ring.TokenLevel, false, []string{"root"}},
-			{"none", &kringv1.KnownAccess{}, false, ring.TokenLevel, true, nil},
-			{"not known", nil, false, ring.TokenLevel, false, nil},
-			{"not known, with identities", nil, true, ring.TokenLevel, false, nil},
-			{"not possible yet", nil, false, ring.TokenLevel - 1, true, nil},
+			{"known", &kringv1.KnownAccess{List: list}, false, clusterlevel.Tokens, false, []string{"root"}},
+			{"known, with identities", &kringv1.KnownAccess{List: list}, true, clusterlevel.Tokens, false, []string{"root"}},
+			{"none", &kringv1.KnownAccess{}, false, clusterlevel.Tokens, true, nil},
+			{"not known", nil, false, clusterlevel.Tokens, false, nil},
+			{"not known, with identities", nil, true, clusterlevel.Tokens, false, nil},
+			{"not possible yet", nil, false, clusterlevel.Tokens - 1, true, nil},
 		} {
 			t.Log(c.name)
 			l.last.Settings.Level = c.level
@@ -175,7 +176,6 @@ func TestBootstrapToken(t *testing.T) {
 		p.start()
 		c.allReady()
 		node := newNode(1)
-		node.newestLevel = ring.NewestLevel
 		_, err = node.register(t, p)
 		require.NoError(t, err)
 		node.beat(t, c)

@@ -8,7 +8,6 @@ import (
 	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/ring"
 )
 
 // adoptAccessList replaces the list of tokens from the backup with the newest one that a node knows. Otherwise, tokens that
@@ -32,7 +31,7 @@ func (l *leader) adoptAccessList(f *adopt.Result) error {
 		return nil
 	}
 	// The state accepts tokens only from a certain level on, and the backup may be older than that level.
-	needed := uint32(ring.TokenLevel)
+	needed := uint32(clusterlevel.Tokens)
 	if role.HasStandbyTokenFields(f.Access.GetList()) {
 		needed = clusterlevel.StandbyRecord
 	}

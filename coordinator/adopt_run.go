@@ -15,6 +15,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/internal/adopt"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -73,7 +74,7 @@ func (l *leader) warnOfUncertainSettings(f *adopt.Result) error {
 		return nil
 	}
 	l.cfg.Logger.Warn(f.SettingsWarning)
-	if f.Table.Settings.Level < ring.ConcernLevel {
+	if f.Table.Settings.Level < clusterlevel.Concerns {
 		return nil
 	}
 	_, err := l.propose("note_events", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteEvents{

@@ -54,30 +54,21 @@ func (c *Coordinator) updateBackupNotes(
 	if r := req.GetLosses(); r != nil && (!validTargetName(r.GetTarget()) || proto.Size(r) > maxLossReportBytes) {
 		return nil, kverr.New(kverr.BadRequest, "the report of losses is too long, or its target is not valid")
 	}
-	if c.mapFeed.table().Settings.Level < clusterlevel.History {
-		req.Losses = nil
-	}
 	if c.mapFeed.table().Settings.Level < clusterlevel.UsedTargets || req.GetBackupUnixMillis() == 0 {
 		req.TargetHash = 0
 	}
 	if f := c.mapFeed.table().Settings.Fence; f.Closed() && req.GetRestore() != nil && !req.GetForget() {
 		return nil, kverr.New(kverr.ReadOnly, f.Reason()) // the restore ends before it raises versions, or counts as unfinished
 	}
-	if c.mapFeed.table().Settings.Level < ring.StreamTargetLevel { // older coordinators keep one note for all continuous backups
-		req.StreamTarget, req.ReadOnlyFence = nil, 0
-	}
-	req.NewestLevel = levelToRecord(c.mapFeed.table(), req.GetNewestLevel())
+	req.NewestLevel = levelToRecord(req.GetNewestLevel())
 	if r := req.GetRestore(); r != nil {
 		r.Inherited, r.Closed = false, false
 	}
 	if err := prepareClosedRange(ctx, c, req); err != nil {
 		return nil, err
 	}
-	level := uint32(ring.BackupLevel)
-	if req.GetStreamUnixMillis() != 0 || req.GetForgetStream() {
-		level = ring.StreamLevel
-	}
-	err := c.proposeForBackup("note_backup", level, &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteBackup{NoteBackup: req}})
+	err := c.proposeForBackup("note_backup",
+		&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteBackup{NoteBackup: req}})
 	if err != nil {
 		return nil, err
 	}
@@ -106,17 +97,14 @@ func (c *Coordinator) raiseVersionFloors(_ context.Context, req *kringv1.RaiseVe
 	if len(req.GetPartitions()) > ring.MaxPartitions {
 		return nil, kverr.Newf(kverr.BadRequest, "%d partitions, at most %d at once", len(req.GetPartitions()), ring.MaxPartitions)
 	}
-	return &kringv1.RaiseVersionsResponse{}, c.proposeForBackup("raise_versions", ring.BackupLevel,
+	return &kringv1.RaiseVersionsResponse{}, c.proposeForBackup("raise_versions",
 		&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_RaiseVersions{RaiseVersions: req}})
 }
 
-// proposeForBackup proposes a command only if every coordinator knows it and all its fields.
-func (c *Coordinator) proposeForBackup(name string, needs uint32, cmd *kringv1.CoordinatorCommand) error {
+// proposeForBackup proposes a command without the fields that this release does not know.
+func (c *Coordinator) proposeForBackup(name string, cmd *kringv1.CoordinatorCommand) error {
 	if err := c.checkCanPropose(); err != nil {
 		return err
-	}
-	if level := c.mapFeed.table().Settings.Level; level < needs {
-		return kverr.Newf(kverr.UpgradeFirst, "these backups need cluster level %d, and the level is %d", needs, level)
 	}
 	state.DiscardUnknown(cmd.ProtoReflect())
 	_, err := c.proposeIdempotent(name, cmd)

@@ -329,11 +329,11 @@ func (c *cluster) allReady() {
 type fakeNode struct {
 	member      *kringv1.Member
 	clusterID   string
-	newestLevel uint32 // 0: as members of the first release
+	newestLevel uint32
 }
 
 func newNode(i int) *fakeNode {
-	return &fakeNode{member: statetest.Member(i)}
+	return &fakeNode{member: statetest.Member(i), newestLevel: ring.NewestLevel}
 }
 
 // register tries until the answer is final.

@@ -26,16 +26,15 @@ const (
 
 // concernTracker is the leader's memory of concerns.
 type concernTracker struct {
-	mu             sync.Mutex
-	journal        health.Journal
-	unstoredEvents []*kringv1.Event // holds the events that were only logged, below ring.ConcernLevel
-	tableVersion   delayedCounter
+	mu           sync.Mutex
+	journal      health.Journal
+	tableVersion delayedCounter
 }
 
 func (c *concernTracker) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.journal, c.unstoredEvents, c.tableVersion = health.Journal{}, nil, delayedCounter{}
+	c.journal, c.tableVersion = health.Journal{}, delayedCounter{}
 }
 
 // delayedCounter follows a rising number with a delay of one to two times maxPropagationLag.
@@ -94,8 +93,7 @@ func (l *leader) recordConcerns(now time.Time) error {
 	}
 	l.lastConcernsCheck = now
 	s := l.fsm.cloneState()
-	stores := s.Table.Settings.Level >= ring.ConcernLevel
-	due := l.concerns.pendingEvents(s, l.evaluateHealth(s, now).concerns, stores, now)
+	due := l.concerns.pendingEvents(s, l.evaluateHealth(s, now).concerns, now)
 	for _, e := range due {
 		if e.GetType() == kringv1.Event_TYPE_CONCERN {
 			l.cfg.Logger.Warn(e.GetText(), "concern", e.GetConcern())
@@ -103,7 +101,7 @@ func (l *leader) recordConcerns(now time.Time) error {
 			l.cfg.Logger.Info(e.GetText(), "concern", e.GetConcern())
 		}
 	}
-	if len(due) == 0 || !stores {
+	if len(due) == 0 {
 		return nil
 	}
 	_, err := l.propose("note_events", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteEvents{
@@ -112,18 +110,12 @@ func (l *leader) recordConcerns(now time.Time) error {
 	return err
 }
 
-// pendingEvents returns the events that are due. Unless the cluster stores them, pendingEvents remembers them itself.
-func (c *concernTracker) pendingEvents(s *state.State, present []*kringv1.Concern, stores bool, now time.Time) []*kringv1.Event {
+// pendingEvents returns the events that are due.
+func (c *concernTracker) pendingEvents(s *state.State, present []*kringv1.Concern, now time.Time) []*kringv1.Event {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.tableVersion.observe(s.Table.Version, now)
-	if stores {
-		return c.journal.Look(present, s.Events, now)
-	}
-	due := c.journal.Look(present, c.unstoredEvents, now)
-	c.unstoredEvents = append(c.unstoredEvents, due...)
-	c.unstoredEvents = c.unstoredEvents[max(len(c.unstoredEvents)-state.MaxEvents, 0):]
-	return due
+	return c.journal.Look(present, s.Events, now)
 }
 
 // healthReports returns what nodes and gateways have reported. Every node should have the partition map of oldVersion. offset

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -46,8 +47,8 @@ func (c *cluster) concerns() []*kringv1.Concern {
 func TestNewClusterHasTheLevelOfItsFounders(t *testing.T) {
 	for name, test := range map[string]struct{ flag, second, want uint32 }{
 		"the newest":    {ring.NewestLevel, ring.NewestLevel, ring.NewestLevel},
-		"an older node": {ring.NewestLevel, 3, 3},
-		"the flag":      {2, ring.NewestLevel, 2},
+		"an older node": {ring.NewestLevel, clusterlevel.Floor, clusterlevel.Floor},
+		"the flag":      {2, ring.NewestLevel, clusterlevel.Floor},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtually(t, func(t *testing.T) {

@@ -66,9 +66,9 @@ type Config struct {
 	MinInSync             uint32 // a partition with fewer in-sync copies takes no writes; 1 to Replicas
 	GroupSize             uint32 // see ring.Settings; 0, or Replicas to ring.MaxGroupSize. It has no effect once the cluster has formed
 	// BootstrapLevel is the highest cluster level at which a new cluster forms. It forms at a lower one if a founder does
-	// not support this one. Members that do not support the level are refused afterwards.
+	// not support this one. It never forms below the level of the previous release.
 	BootstrapLevel uint32
-	// BootstrapReadOnly makes a new cluster form read-only, so that no client writes into a future standby. It needs ring.FenceLevel.
+	// BootstrapReadOnly makes a new cluster form read-only, so that no client writes into a future standby.
 	BootstrapReadOnly bool
 	// BootstrapWait is how long coordinators with empty disks wait for nodes of an existing cluster before they found a new
 	// one. They found it earlier if BootstrapNodes new nodes are there, and never beside a node of an existing cluster.
@@ -190,15 +190,12 @@ func (c *Config) validateCluster() error {
 	if c.MinInSync < 1 || c.MinInSync > c.Replicas {
 		bad("min-insync is %d: write 1 to the number of replicas, %d", c.MinInSync, c.Replicas)
 	}
-	if c.GroupSize != 0 && (c.GroupSize < c.Replicas || c.GroupSize > ring.MaxGroupSize || c.BootstrapLevel < ring.GroupLevel) {
-		bad("group-size is %d: write 0, or %d (the number of replicas) to %d; groups need a bootstrap-level of at least %d", c.GroupSize, c.Replicas,
-			ring.MaxGroupSize, ring.GroupLevel)
-	}
-	if c.BootstrapReadOnly && c.BootstrapLevel < ring.FenceLevel {
-		bad("bootstrap-read-only needs a bootstrap-level of at least %d", ring.FenceLevel)
+	if c.GroupSize != 0 && (c.GroupSize < c.Replicas || c.GroupSize > ring.MaxGroupSize) {
+		bad("group-size is %d: write 0, or %d (the number of replicas) to %d",
+			c.GroupSize, c.Replicas, ring.MaxGroupSize)
 	}
 	if c.BootstrapLevel > ring.NewestLevel {
-		bad("bootstrap-level is %d: write 0 to %d", c.BootstrapLevel, ring.NewestLevel)
+		bad("bootstrap-level is %d: write at most %d", c.BootstrapLevel, ring.NewestLevel)
 	}
 	if c.BootstrapNodes < int(c.Replicas) || c.BootstrapNodes > ring.MaxMembers {
 		bad("bootstrap-nodes is %d: write %d (the number of replicas) to %d, or lower replicas", c.BootstrapNodes, c.Replicas,

@@ -161,7 +161,9 @@ func TestRegistration(t *testing.T) {
 
 		twin := newNode(1)
 		twin.member.StoreId = 9999
-		_, err = follower.client().Register(timeout(t), &kringv1.RegisterRequest{Member: twin.member})
+		_, err = follower.client().Register(timeout(t), &kringv1.RegisterRequest{
+			Member: twin.member, NewestLevel: ring.NewestLevel,
+		})
 		statetest.Refused(t, kverr.Unavailable, kverr.FromGRPC(err), "n1 lives, with another disk")
 		require.ErrorContains(t, err, "an id of its own")
 

@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
 )
 
 // brokenDisk simulates a disk that returns errors or hangs.
@@ -96,7 +97,9 @@ func TestCoordinatorsOutlastFullDisks(t *testing.T) {
 			for _, d := range disks {
 				d.fail(syscall.ENOSPC)
 			}
-			_, err := c.leader().client().Register(timeout(t), &kringv1.RegisterRequest{Member: statetest.Member(1)})
+			_, err := c.leader().client().Register(timeout(t), &kringv1.RegisterRequest{
+				Member: statetest.Member(1), NewestLevel: ring.NewestLevel,
+			})
 			require.Error(t, err)
 			await.Until(t, "no leader", func() bool {
 				return !slices.ContainsFunc(c.processes, func(p *process) bool { return p.coordinator.leaderReady.Load() })
@@ -116,7 +119,9 @@ func TestCoordinatorStopsWhileItsDiskFails(t *testing.T) {
 	c.allVote()
 	p := c.processes[0]
 	disks[p].fail(syscall.EIO)
-	_, err := p.client().Register(timeout(t), &kringv1.RegisterRequest{Member: statetest.Member(1)})
+	_, err := p.client().Register(timeout(t), &kringv1.RegisterRequest{
+		Member: statetest.Member(1), NewestLevel: ring.NewestLevel,
+	})
 	require.Error(t, err)
 	require.True(t, p.coordinator.consensus.DiskStuck())
 	p.halt() // fails the test on an error

@@ -70,7 +70,7 @@ var automaticMoveNames = map[ring.Reason]string{
 // recordProgressEvents stores the events that are due.
 func (l *leader) recordProgressEvents(now time.Time) error {
 	t := l.mapFeed.table()
-	if !t.Formed() || t.Settings.Level < ring.ConcernLevel || now.Sub(l.progressReporter.lastPoll) < progressPollInterval || l.planner.Targets() == nil {
+	if !t.Formed() || now.Sub(l.progressReporter.lastPoll) < progressPollInterval || l.planner.Targets() == nil {
 		return nil
 	}
 	due := l.progressReporter.pendingEvents(changesInProgress(l.remainingWork(now)), now)

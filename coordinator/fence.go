@@ -56,7 +56,7 @@ func (s fenceServer) updateStandbyNote(ctx context.Context, req *kringv1.NoteSta
 	if p := req.GetProgress(); proto.Size(p) > maxStandbyProgressBytes || len(p.GetTarget()) > ring.MaxTargetNameBytes {
 		return nil, kverr.New(kverr.BadRequest, "the progress of the standby is too long")
 	}
-	req.NewestLevel = levelToRecord(s.c.mapFeed.table(), req.GetNewestLevel())
+	req.NewestLevel = levelToRecord(req.GetNewestLevel())
 	return s.proposeFenceCommand("note_standby", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteStandby{NoteStandby: req}})
 }
 
@@ -64,16 +64,7 @@ func (s fenceServer) proposeFenceCommand(name string, cmd *kringv1.CoordinatorCo
 	if err := s.c.checkCanPropose(); err != nil {
 		return nil, err
 	}
-	level := s.c.mapFeed.table().Settings.Level
-	if level < ring.FenceLevel {
-		return nil, kverr.Newf(kverr.UpgradeFirst, "read-only clusters and standbys need cluster level %d, and the level is %d", ring.FenceLevel, level)
-	}
 	state.DiscardUnknown(cmd.ProtoReflect())
-	if p := cmd.GetNoteStandby().GetProgress(); level < clusterlevel.StandbyRecord &&
-		(p.GetRound() != 0 || p.GetRecoveries() != 0 || p.GetTokensStale() || role.HasStandbyTokenFields(cmd.GetChangeFence().GetTokens())) {
-		return nil, kverr.Newf(kverr.UpgradeFirst, "this request needs cluster level %d, and the level is %d",
-			clusterlevel.StandbyRecord, level)
-	}
 	if _, err := s.c.proposeIdempotent(name, cmd); err != nil {
 		return nil, err
 	}
@@ -83,14 +74,10 @@ func (s fenceServer) proposeFenceCommand(name string, cmd *kringv1.CoordinatorCo
 	return role.FenceStateOf(m.state.Table, m.state.Standby, m.state.Access), nil
 }
 
-// fenceNewCluster obeys Config.BootstrapReadOnly, and reports whether the cluster may form. No write can be in flight yet.
-func (l *leader) fenceNewCluster() (bool, error) {
+// fenceNewCluster obeys Config.BootstrapReadOnly before the cluster forms. No write can be in flight yet.
+func (l *leader) fenceNewCluster() error {
 	if !l.cfg.BootstrapReadOnly {
-		return true, nil
-	}
-	if l.mapFeed.table().Settings.Level < ring.FenceLevel {
-		l.setWaitReason("an upgrade: the cluster must form read-only, and a member runs a release that cannot")
-		return false, nil
+		return nil
 	}
 	for _, mode := range []ring.FenceMode{ring.FenceClosing, ring.FenceReadOnly} {
 		settings, _ := l.fsm.settingsAndStandby()
@@ -99,10 +86,10 @@ func (l *leader) fenceNewCluster() (bool, error) {
 		}
 		req := &kringv1.ChangeFenceRequest{Number: settings.Fence.Number, Next: &kringv1.Fence{Mode: kringv1.Fence_Mode(mode)}}
 		if _, err := l.propose("change_fence", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: req}}); err != nil {
-			return false, err
+			return err
 		}
 	}
-	return true, nil
+	return nil
 }
 
 // settingsAndStandby returns the settings, and the note of a standby, which must not be modified.

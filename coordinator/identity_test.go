@@ -148,7 +148,8 @@ func TestOnlyAMemberMayReplaceItsDamagedStore(t *testing.T) {
 	virtually(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1)
 		n := c.form(1)[0]
-		req := &kringv1.RegisterRequest{ClusterId: n.clusterID, Member: n.member, OnlyReplaces: true}
+		req := &kringv1.RegisterRequest{ClusterId: n.clusterID, Member: n.member, OnlyReplaces: true,
+			NewestLevel: ring.NewestLevel}
 		_, err := c.leader().client().Register(timeout(t), req)
 		require.NoError(t, err)
 		req.Member = statetest.Member(2)

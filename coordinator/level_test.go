@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -69,7 +70,7 @@ func mustMarshal(t *testing.T, m proto.Message) []byte {
 func TestRaiseLevel(t *testing.T) {
 	virtually(t, func(t *testing.T) {
 		c := newCluster(t, 3, 2)
-		c.form(2) // nodes of the first release
+		c.found(clusterlevel.Floor, clusterlevel.Floor)
 		raise := func() (*kringv1.RaiseLevelResponse, error) {
 			resp, err := c.followers()[0].client().RaiseLevel(timeout(t), &kringv1.RaiseLevelRequest{})
 			return resp, kverr.FromGRPC(err)
@@ -78,11 +79,11 @@ func TestRaiseLevel(t *testing.T) {
 		statetest.Refused(t, kverr.Conflict, err)
 		require.ErrorContains(t, err, "node n1 runs an older release")
 		require.ErrorContains(t, err, "node n2 runs an older release")
-		require.Zero(t, c.leader().coordinator.mapFeed.table().Settings.Level)
+		require.EqualValues(t, clusterlevel.Floor, c.leader().coordinator.mapFeed.table().Settings.Level)
 
 		for i := range 2 {
 			n := newNode(i + 1)
-			n.clusterID, n.newestLevel, n.member.BootCount = c.leader().coordinator.fsm.clusterID(), ring.NewestLevel, 2
+			n.clusterID, n.member.BootCount = c.leader().coordinator.fsm.clusterID(), 2
 			_, err := n.register(t, c.processes[0])
 			require.NoError(t, err)
 			n.beat(t, c)
@@ -93,6 +94,7 @@ func TestRaiseLevel(t *testing.T) {
 		require.Empty(t, resp.GetLevel().GetHeldBack())
 
 		old := newNode(3)
+		old.newestLevel = clusterlevel.Floor
 		_, err = old.register(t, c.processes[0])
 		statetest.Refused(t, kverr.WrongCluster, err)
 		require.ErrorContains(t, err, "start it with a newer release")

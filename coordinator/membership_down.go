@@ -78,7 +78,7 @@ func drainingNodeEvents(s *state.State, v plan.View, now time.Time) (due []*krin
 
 // recordDrainingNodeEvents stores the events of drainingNodeEvents.
 func (l *leader) recordDrainingNodeEvents(now time.Time) error {
-	if t := l.mapFeed.table(); t.Settings.Level < ring.ConcernLevel || !anyDraining(t) || now.Sub(l.lastDrainingCheck) < concernsInterval {
+	if !anyDraining(l.mapFeed.table()) || now.Sub(l.lastDrainingCheck) < concernsInterval {
 		return nil
 	}
 	l.lastDrainingCheck = now

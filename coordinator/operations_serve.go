@@ -164,10 +164,6 @@ func (c *Coordinator) setRebalanceSettings(ctx context.Context, req *kringv1.Set
 	if err := state.CheckRebalance(req.GetRebalance()); err != nil {
 		return nil, err
 	}
-	if level := c.mapFeed.table().Settings.Level; req.GetRebalance().GetBalancePaused() && level < ring.BalanceLevel {
-		return nil, kverr.Newf(kverr.UpgradeFirst, "a pause of the balance needs cluster level %d, and the cluster has %d: "+
-			"run 'kring level raise'", ring.BalanceLevel, level)
-	}
 	if _, err := c.proposeIdempotent("set_rebalance", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_SetRebalance{
 		SetRebalance: &kringv1.SetRebalanceCommand{Rebalance: req.GetRebalance()},
 	}}); err != nil {

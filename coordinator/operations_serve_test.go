@@ -249,7 +249,6 @@ func TestRemovalOfSeveralNodes(t *testing.T) {
 		c.serveCopies()
 		for i := range 5 {
 			n := newNode(i + 1)
-			n.newestLevel = ring.NewestLevel
 			_, err := n.register(t, c.leader())
 			require.NoError(t, err)
 			n.beat(t, c)

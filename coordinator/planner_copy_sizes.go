@@ -20,8 +20,7 @@ const (
 )
 
 // copySizes holds the size and the load of each partition. It is the only source of both. The leader requests a survey in its answers
-// to heartbeats, and each primary reports its partitions. From ring.WeightLevel on, a routine survey precedes each sample of the
-// weights. Below it, the leader requests one only for moves, because it costs older nodes much more.
+// to heartbeats, and each primary reports its partitions. A routine survey precedes each sample of the weights.
 type copySizes struct {
 	mu              sync.Mutex
 	latestSurvey    uint64 // 0: none

@@ -9,6 +9,7 @@ import (
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
 )
 
 func TestLimitsInAnswersToNodes(t *testing.T) {
@@ -18,14 +19,16 @@ func TestLimitsInAnswersToNodes(t *testing.T) {
 		await.Until(t, "limits", func() bool {
 			resp, err := c.processes[0].client().Heartbeat(timeout(t), &kringv1.HeartbeatRequest{
 				ClusterId: n.clusterID, Id: n.member.GetNodeId(), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE,
-				StoreId: n.member.GetStoreId(), BootCount: n.member.GetBootCount(),
+				NewestLevel: ring.NewestLevel,
+				StoreId:     n.member.GetStoreId(), BootCount: n.member.GetBootCount(),
 			})
 			require.NoError(t, err)
 			return resp.GetTransferLimits().GetBytesPerSecond() == state.DefaultNodeBytesPerSecond
 		})
 		resp, err := c.processes[0].client().Heartbeat(timeout(t), &kringv1.HeartbeatRequest{
 			ClusterId: n.clusterID, Id: "g1", Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY,
-			Latency: &kringv1.LatencyCounts{UpperMicros: []uint64{1000}, Counts: []uint64{1000}, OverMillis: 200},
+			NewestLevel: ring.NewestLevel,
+			Latency:     &kringv1.LatencyCounts{UpperMicros: []uint64{1000}, Counts: []uint64{1000}, OverMillis: 200},
 		})
 		require.NoError(t, err)
 		require.Nil(t, resp.GetTransferLimits())

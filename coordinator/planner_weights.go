@@ -6,14 +6,13 @@ import (
 	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/ring"
 )
 
 // weighPartitions takes a sample of the partitions' load and bytes if one is due. If they differ from the weights for long, it decides
 // new weights. While moves or the balance are paused, the weights stay, so that no primary moves for them either.
 func (l *leader) weighPartitions(now time.Time) error {
 	t := l.mapFeed.table()
-	if !t.Formed() || t.Settings.Level < ring.WeightLevel {
+	if !t.Formed() {
 		return nil
 	}
 	sample := l.copySizes.takeSample(t, now)

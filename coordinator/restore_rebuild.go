@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/internal/adopt"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -101,7 +102,7 @@ func Rebuild(ctx context.Context, cfg RebuildConfig, confirm func(*Rebuilt) erro
 // accessList returns the list of tokens for the rebuilt cluster; nil: everybody may do everything. That is only right if the
 // nodes know that there never was a token, or if the cluster level does not allow any.
 func (cfg *RebuildConfig) accessList(f *adopt.Result) *kringv1.AccessList {
-	if f.Access != nil && f.Access.GetList() == nil || f.Access == nil && !cfg.Secure && f.Table.Settings.Level < ring.TokenLevel {
+	if f.Access != nil && f.Access.GetList() == nil || f.Access == nil && !cfg.Secure && f.Table.Settings.Level < clusterlevel.Tokens {
 		return nil
 	}
 	return &kringv1.AccessList{

@@ -20,8 +20,8 @@ import (
 // heard yet.
 const firstHeartbeatsTimeout = 2 * time.Second
 
-// isBehindNode reports whether a node knows more than this coordinator has applied. Below clusterlevel.History, only
-// the version of its partition map shows that.
+// isBehindNode reports whether a node knows more than this coordinator has applied. A node from below
+// clusterlevel.History has no decision, so only the version of its partition map shows that.
 func (m *stateMachine) isBehindNode(req *kringv1.HeartbeatRequest) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -69,7 +69,8 @@ func (c *scaleCluster) elected(started time.Time, dead string) time.Duration {
 			_ = w.Close() // nothing is left to be read
 		}
 	}()
-	req := &kringv1.HeartbeatRequest{Id: "probe", Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY}
+	req := &kringv1.HeartbeatRequest{Id: "probe", Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY,
+		NewestLevel: ring.NewestLevel}
 	for time.Since(started) < testDeadline {
 		for _, p := range c.processes {
 			if p.id == dead {

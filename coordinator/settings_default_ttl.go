@@ -6,7 +6,6 @@ import (
 	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
@@ -18,10 +17,6 @@ func (s server) SetDefaultTTL(ctx context.Context, req *kringv1.SetDefaultTTLReq
 func (c *Coordinator) setDefaultTTL(ctx context.Context, req *kringv1.SetDefaultTTLRequest) (*kringv1.SetDefaultTTLResponse, error) {
 	if err := c.checkCanPropose(); err != nil {
 		return nil, err
-	}
-	if level := c.mapFeed.table().Settings.Level; level < ring.DefaultTTLLevel {
-		return nil, kverr.Newf(kverr.UpgradeFirst, "default TTLs need cluster level %d, and the level is %d: once all members run this release, "+
-			"run 'kring level raise'", ring.DefaultTTLLevel, level)
 	}
 	if c.mapFeed.table().Formed() && !c.rollbackDetector.Result().AnyNodeReported {
 		// The new revision could make settings that were set back look like the newest ones.

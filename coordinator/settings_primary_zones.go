@@ -21,10 +21,6 @@ func (c *Coordinator) setPrimaryZones(ctx context.Context, req *kringv1.SetPrima
 		return nil, err
 	}
 	t := c.mapFeed.table()
-	if level := t.Settings.Level; level < ring.StandingLevel {
-		return nil, kverr.Newf(kverr.UpgradeFirst, "preferred zones need cluster level %d, and the level is %d: once all members run this release, "+
-			"run 'kring level raise'", ring.StandingLevel, level)
-	}
 	if err := checkZonesExist(t, req.GetZones()); err != nil {
 		return nil, err
 	}

@@ -91,10 +91,6 @@ func currentSidelines(s *state.State) *kringv1.Sidelining {
 
 // sidelineCommandFromRequest checks a request, and returns its command.
 func sidelineCommandFromRequest(t *ring.Table, req *kringv1.SetSidelineRequest) (*kringv1.SidelineCommand, error) {
-	if level := t.Settings.Level; level < ring.SidelineLevel {
-		return nil, kverr.Newf(kverr.UpgradeFirst, "sidelining needs cluster level %d, and the level is %d: once all members run this release, "+
-			"run 'kring level raise'", ring.SidelineLevel, level)
-	}
 	cmd := &kringv1.SidelineCommand{ByOperator: true}
 	switch change := req.GetChange().(type) {
 	case *kringv1.SetSidelineRequest_Begin:

@@ -109,7 +109,7 @@ func TestVirtualAgeing(t *testing.T) {
 			}
 			return agedStore{s, &a.age}, nil
 		}
-		a.startAll(3, ring.Settings{Partitions: agedPartitions, Replicas: 3, MinInSync: 2, Level: ring.NewestLevel})
+		a.startAll(3, ring.Settings{Partitions: agedPartitions, Replicas: 3, MinInSync: 2})
 		a.healthy()
 		a.cl = a.client()
 		a.each(agedQueue, func(i int) error { return a.put(jobKey(i), noise(100)) })

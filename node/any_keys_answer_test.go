@@ -16,7 +16,7 @@ import (
 // TestVirtualAcknowledgedWriteNeedsNoHome cuts the power of the home and the participant, and restarts only the
 // participant. The client must have an acknowledgement exactly if the participant can serve the write alone (rule 8).
 func TestVirtualAcknowledgedWriteNeedsNoHome(t *testing.T) {
-	settings := ring.Settings{Partitions: anyKeys.Partitions, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel}
+	settings := ring.Settings{Partitions: anyKeys.Partitions, Replicas: 1, MinInSync: 1}
 	for _, synced := range []bool{true, false} {
 		withTraps(t, settings, func(t *testing.T, c *trapped) {
 			home, other := c.primary(homePartition), c.primary(otherPartition)

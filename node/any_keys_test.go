@@ -23,7 +23,7 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-var anyKeys = ring.Settings{Partitions: 8, Replicas: 3, MinInSync: 2, Level: ring.AnyKeysLevel}
+var anyKeys = ring.Settings{Partitions: 8, Replicas: 3, MinInSync: 2}
 
 // keyIn returns a key of a partition of anyKeys.
 func keyIn(p ring.PartitionID, name string) []byte {
@@ -184,36 +184,6 @@ func TestAbsentSince(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// TestAnyKeysWaitForTheLevel: a node of an earlier release could not read the entries.
-func TestAnyKeysWaitForTheLevel(t *testing.T) {
-	settings := anyKeys
-	settings.Level--
-	c := newCluster(t, 3, settings)
-	cl, a, b := c.client(), keyIn(0, "a"), keyIn(1, "b")
-	require.False(t, cl.HasLevel(ring.AnyKeysLevel))
-	_, err := cl.Atomic(t.Context(), puts("1", a, b))
-	require.Equal(t, kverr.DifferentTags, kverr.CodeOf(err))
-	require.ErrorContains(t, err, "kring level raise")
-	_, err = cl.Put(t.Context(), a, nil, client.If(client.Condition{AbsentSince: 1}))
-	require.Equal(t, kverr.UpgradeFirst, kverr.CodeOf(err))
-	read, err := cl.Atomic(t.Context(), gets(a))
-	require.NoError(t, err)
-	_, err = cl.Put(t.Context(), a, nil, client.IfUnchanged(&read[0]))
-	require.NoError(t, err)
-
-	put := func(key []byte) *kringv1.Request_Part { return &kringv1.Request_Part{Op: kringv1.Op_OP_PUT, Key: key} }
-	var many []*kringv1.Request_Part
-	for i := range 129 {
-		many = append(many, put(fmt.Appendf(nil, "{tag}%d", i)))
-	}
-	for _, parts := range [][]*kringv1.Request_Part{{put(a), put(b)}, many} {
-		resp := c.request(&kringv1.Request{
-			Op: kringv1.Op_OP_TRANSACT, Key: parts[0].Key, Parts: parts, RequestId: []byte("12345678"), Attempt: 1,
-		})
-		require.Equal(t, kverr.UpgradeFirst, resp.GetCode(), resp.GetMessage())
-	}
-}
-
 // TestLargestTransactions also covers value files: only the entry that commits a value may separate it.
 // It runs on virtual time, because a slow machine may need longer for such a value than the home waits for a vote.
 func TestLargestTransactions(t *testing.T) {
@@ -244,18 +214,15 @@ func testLargestTransactions(t *testing.T) {
 	c.nothingPending()
 }
 
-// TestManyKeysBesideHotKeys: the largest transaction finishes, although other clients write some of its keys without a pause.
+// TestManyKeysBesideHotKeys: a large transaction finishes, although other clients write some of its keys without a pause.
 func TestManyKeysBesideHotKeys(t *testing.T) {
 	slowtest.Mark(t)
 	c := newCluster(t, 3, anyKeys)
 	cl := c.client()
 	var keys [][]byte
-	for i := range client.MaxAtomicOpsAt(anyKeys.Level) + 1 {
+	for i := range 1024 {
 		keys = append(keys, fmt.Appendf(nil, "key-%d", i))
 	}
-	_, err := cl.Atomic(t.Context(), puts("", keys...))
-	require.Equal(t, kverr.BadRequest, kverr.CodeOf(err))
-	keys = keys[1:]
 
 	const hot = 16
 	ctx, stop := context.WithCancel(t.Context())

@@ -13,7 +13,6 @@ import (
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -40,7 +39,7 @@ func TestReadLogs(t *testing.T) {
 		require.True(t, ok)
 		cfg.Store = forgetful{cfg.Store, history, func() bool { _, is := trimmed.Load(cfg.ID); return is }}
 	}}
-	c.startAll(2, ring.Settings{Partitions: 1, Replicas: 2, MinInSync: 2, Level: ring.StreamLevel})
+	c.startAll(2, ring.Settings{Partitions: 1, Replicas: 2, MinInSync: 2})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	cl := c.client()
@@ -91,7 +90,7 @@ func TestReadLogs(t *testing.T) {
 }
 
 func TestContinuousBackupKeepsNoAdditionalLog(t *testing.T) {
-	c := newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1, Level: ring.StreamLevel})
+	c := newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1})
 	n := c.members[0].node
 	for _, continuous := range []bool{true, false} {
 		_, err := n.backups.GetPositions(t.Context(), &kringv1.GetPositionsRequest{Stream: continuous})
@@ -100,12 +99,4 @@ func TestContinuousBackupKeepsNoAdditionalLog(t *testing.T) {
 		n.engine.withCore(func(now replica.Time, _ *replica.Core) { retains = n.engine.backup.retainLogUntil > now })
 		require.Equal(t, !continuous, retains)
 	}
-}
-
-func TestContinuousBackupNeedsItsLevel(t *testing.T) {
-	ctx, _, cl, b := backupCluster(t, 1, 1)
-	_, err := b.Positions(ctx, &kringv1.BackupPositionsRequest{Exact: true, Stream: true})
-	require.Equal(t, kverr.UpgradeFirst, kverr.CodeOf(err))
-	_, err = b.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: cl.Table().Settings.ClusterID})
-	require.Equal(t, kverr.UpgradeFirst, kverr.CodeOf(err))
 }

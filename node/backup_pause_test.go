@@ -9,14 +9,11 @@ import (
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/ring"
 )
 
 // TestVirtualContinuousBackupRestsAfterFailedCuts: while one transaction is slow, each attempt of a cut pauses all others in vain.
 func TestVirtualContinuousBackupRestsAfterFailedCuts(t *testing.T) {
-	settings := anyKeys
-	settings.Level = ring.StreamLevel
-	withTraps(t, settings, func(t *testing.T, c *trapped) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
 		stopped, resume := c.stopAt(entry.OpResolve)
 		done := c.transfer()
 		<-stopped

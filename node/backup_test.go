@@ -33,7 +33,7 @@ func delayPositions(cfg *Config) {
 
 func backupCluster(t *testing.T, nodes, partitions uint32) (context.Context, *cluster, *client.Client, client.Backups) {
 	c := &cluster{t: t, via: loopback{}, configure: delayPositions}
-	c.startAll(int(nodes), ring.Settings{Partitions: partitions, Replicas: 1, MinInSync: 1, Level: ring.BackupLevel})
+	c.startAll(int(nodes), ring.Settings{Partitions: partitions, Replicas: 1, MinInSync: 1})
 	cl := c.client()
 	b, err := cl.Backups()
 	require.NoError(t, err)

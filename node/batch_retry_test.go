@@ -7,8 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -22,9 +20,7 @@ func withOnce(key []byte, ops ...client.Op) []client.Op {
 }
 
 func TestVirtualRepeatedBatchGetsItsRefusalsAgain(t *testing.T) {
-	settings := pipelining
-	settings.Level = clusterlevel.Refusals
-	withTraps(t, settings, func(t *testing.T, c *trapped) {
+	withTraps(t, pipelining, func(t *testing.T, c *trapped) {
 		ops := withOnce(c.b,
 			client.Op{Kind: client.OpTouch},
 			client.Op{Value: []byte("text")},
@@ -49,24 +45,6 @@ func TestVirtualRepeatedBatchGetsItsRefusalsAgain(t *testing.T) {
 		require.NoError(t, err)
 		ops[2].Delta = 2
 		require.EqualValues(t, 10, c.cl.Batch(t.Context(), ops[2:3])[0].Number)
-	})
-}
-
-// TestVirtualRefusalIsLoggedOnlyFromItsLevel: nodes of earlier releases cannot decode the entry.
-func TestVirtualRefusalIsLoggedOnlyFromItsLevel(t *testing.T) {
-	withTraps(t, pipelining, func(t *testing.T, c *trapped) {
-		before, err := c.cl.Put(t.Context(), c.b, []byte("text"))
-		require.NoError(t, err)
-		resp, err := c.primary(otherPartition).node.Single(t.Context(), &kringv1.Request{
-			Op: kringv1.Op_OP_INCREMENT, Key: c.b, Partition: uint32(otherPartition), Epoch: uint64(before.Epoch),
-			RequestId: make([]byte, 16), IdempotencyKey: []byte("once"), IdempotencyHash: make([]byte, 8),
-			KeepRefusal: true,
-		})
-		require.NoError(t, err)
-		require.Equal(t, kverr.NotANumber, resp.GetCode())
-		after, err := c.cl.Put(t.Context(), c.b, nil)
-		require.NoError(t, err)
-		require.Equal(t, before.Version+1, after.Version)
 	})
 }
 

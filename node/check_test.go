@@ -72,7 +72,7 @@ func checkedCluster(t *testing.T, nodes int, first checkedStore, configure func(
 		wrapped.Store, wrapped.Checker = s, s.(store.Checker)
 		return wrapped, nil
 	}
-	c.startAll(nodes, ring.Settings{Partitions: checkedPartitions, Replicas: uint32(nodes), MinInSync: 1, Level: ring.NewestLevel})
+	c.startAll(nodes, ring.Settings{Partitions: checkedPartitions, Replicas: uint32(nodes), MinInSync: 1})
 	return c, c.client()
 }
 

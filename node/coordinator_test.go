@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -56,7 +57,7 @@ func newCoordinator(t testing.TB, settings ring.Settings, expect int) *coordinat
 
 func startCoordinator(t testing.TB, via network, settings ring.Settings, expect int) (_ *coordinator, stop func()) {
 	listener := via.listen(t, "coordinator")
-	settings.ClusterID = "test"
+	settings.ClusterID, settings.Level = "test", cmp.Or(settings.Level, ring.NewestLevel)
 	m := &coordinator{
 		address: listener.Addr().String(), server: grpc.NewServer(codec.ServerOptions()...),
 		settings: settings, expect: expect,

@@ -106,7 +106,7 @@ func readOldChanges(ctx context.Context, v *virtual, conn *grpc.ClientConn, key 
 func TestVirtualEveryCallIsCountedOrExempt(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		v := unstartedVirtual(t)
-		v.startAll(1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
+		v.startAll(1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1})
 		v.healthy()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

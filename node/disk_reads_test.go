@@ -101,7 +101,7 @@ func withColdNode(t *testing.T, partitions uint32, valueBytes int, test func(*te
 		v.disk = func(m *member) (store.Store, error) {
 			return store.New("n", store.Options{FS: disk, Node: m.id, SegmentBytes: 256 << 10, MemTableBytes: 8 << 20})
 		}
-		v.startAll(1, ring.Settings{Partitions: partitions, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
+		v.startAll(1, ring.Settings{Partitions: partitions, Replicas: 1, MinInSync: 1})
 		c := &coldNode{member: v.members[0], cluster: v, cl: v.client(), disk: disk}
 		ops, random := make([]client.Op, coldKeys), rand.NewChaCha8([32]byte{})
 		for i := range ops {

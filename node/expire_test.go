@@ -72,7 +72,7 @@ func TestVirtualExpiryAfterARestart(t *testing.T) {
 // TestVirtualExpiryBehindRenewals: the stale records of other keys come just before the key in the index, and among many partitions.
 func TestVirtualExpiryBehindRenewals(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
-		v := newVirtual(t, 1, ring.Settings{Partitions: 4096, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
+		v := newVirtual(t, 1, ring.Settings{Partitions: 4096, Replicas: 1, MinInSync: 1})
 		v.healthy()
 		cl := v.client()
 		const sessions = 8000
@@ -106,7 +106,7 @@ func TestVirtualExpiryBehindRenewals(t *testing.T) {
 // TestListingsOmitExpiredKeys lists keys that no round of expiry has removed yet.
 func TestListingsOmitExpiredKeys(t *testing.T) {
 	c := &cluster{t: t, via: loopback{}}
-	c.startAll(1, ring.Settings{Partitions: 4, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
+	c.startAll(1, ring.Settings{Partitions: 4, Replicas: 1, MinInSync: 1})
 	cl, e := c.client(), c.members[0].node.engine
 	e.expiryMu.Lock()
 	defer e.expiryMu.Unlock()

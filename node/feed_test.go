@@ -19,7 +19,6 @@ import (
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
-	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -80,7 +79,7 @@ func mustPut(t *testing.T, cl *client.Client, key, value string, options ...clie
 }
 
 func watchable(partitions uint32, replicas int) ring.Settings {
-	return ring.Settings{Partitions: partitions, Replicas: uint32(replicas), MinInSync: uint32(min(replicas, 2)), Level: ring.WatchLevel}
+	return ring.Settings{Partitions: partitions, Replicas: uint32(replicas), MinInSync: uint32(min(replicas, 2))}
 }
 
 func TestWatch(t *testing.T) {
@@ -127,13 +126,6 @@ func TestWatchBetweenStartAndEnd(t *testing.T) {
 	write()
 	w.expect("put b")
 	startWatch(t, cl, r, client.WatchOptions{Since: before}).expect("put b", "synced")
-}
-
-func TestWatchWaitsForItsLevel(t *testing.T) {
-	settings := watchable(1, 1)
-	settings.Level--
-	_, err, _ := startWatch(t, newCluster(t, 1, settings).client(), client.Range{}, client.WatchOptions{}).pull()
-	require.Equal(t, kverr.UpgradeFirst, kverr.CodeOf(err))
 }
 
 // TestWatchAtTheEdgeOfTheHistory resumes one before, at and one after the oldest entry of any replica.

@@ -18,7 +18,7 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-var withGuards = ring.Settings{Partitions: 8, Replicas: 3, MinInSync: 2, Level: ring.GuardLevel}
+var withGuards = ring.Settings{Partitions: 8, Replicas: 3, MinInSync: 2}
 
 // guard reads absent keys of one partition, and returns the check that stands for them.
 func (c *trapped) guard(keys ...[]byte) client.Op {
@@ -132,7 +132,7 @@ func TestVirtualGuardedTransactionIsLarger(t *testing.T) {
 
 func TestVirtualFrozenState(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
-		v := newVirtual(t, 1, ring.Settings{Partitions: 4, Replicas: 1, MinInSync: 1, Level: ring.FrozenLevel})
+		v := newVirtual(t, 1, ring.Settings{Partitions: 4, Replicas: 1, MinInSync: 1})
 		cl := v.client()
 		read := func(keys ...string) (values []string, _ error) {
 			r := client.Range{Prefix: []byte("{t}p/"), Values: true, Frozen: 7}

@@ -99,7 +99,7 @@ func withRace(t *testing.T, partitions uint32, test func(*testing.T, *raceCluste
 			s, err := open(m)
 			return &heldStore{Store: s}, err
 		}
-		c.startAll(2, ring.Settings{Partitions: partitions, Replicas: 2, MinInSync: 2, Level: ring.NewestLevel})
+		c.startAll(2, ring.Settings{Partitions: partitions, Replicas: 2, MinInSync: 2})
 		c.n1, c.n2, c.cl = c.members[0], c.members[1], c.client()
 		c.healthy()
 		c.makePrimaryOfAll(c.n1)

@@ -10,7 +10,6 @@ import (
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -21,15 +20,10 @@ func numberedKeys(format string, n int) (keys [][]byte) {
 	return keys
 }
 
-func atLevel(settings ring.Settings, level uint32) ring.Settings {
-	settings.Level = level
-	return settings
-}
-
 // TestMostKeys writes, reads and updates as many keys as a transaction may have, in one partition and in all.
 func TestMostKeys(t *testing.T) {
 	slowtest.Mark(t)
-	c := newCluster(t, 3, atLevel(anyKeys, ring.LargeTransactionLevel))
+	c := newCluster(t, 3, anyKeys)
 	cl := c.client()
 	for _, format := range []string{"key-%d", "{tag}key-%d"} {
 		keys := numberedKeys(format, client.MaxAtomicOps)
@@ -43,20 +37,8 @@ func TestMostKeys(t *testing.T) {
 		}
 	}
 	c.nothingPending()
-}
-
-// TestManyKeysNeedTheirLevel: a member of an earlier release cannot decode an entry with more than 1,024 keys.
-func TestManyKeysNeedTheirLevel(t *testing.T) {
-	c := newCluster(t, 3, atLevel(anyKeys, ring.AnyKeysLevel))
-	keys := numberedKeys("{tag}key-%d", 1025)
-	_, err := c.client().Atomic(t.Context(), puts("v", keys...))
-	require.ErrorContains(t, err, "more than 1024 need cluster level 7")
-
-	request := &kringv1.Request{Op: kringv1.Op_OP_TRANSACT, Key: keys[0], RequestId: []byte("too many")}
-	for _, key := range keys {
-		request.Parts = append(request.Parts, &kringv1.Request_Part{Op: kringv1.Op_OP_PUT, Key: key})
-	}
-	require.Equal(t, kverr.UpgradeFirst, c.request(request).GetCode())
+	_, err := cl.Atomic(t.Context(), puts("", numberedKeys("key-%d", client.MaxAtomicOps+1)...))
+	require.Equal(t, kverr.BadRequest, kverr.CodeOf(err))
 }
 
 // TestReadLimit: a node sends no values beyond the limit of a request. The client then reads such a partition alone.

@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -19,19 +18,7 @@ const (
 // permanentPeers returns the replicas with which self keeps permanent links: those that share a partition with it, its
 // monitoring peers, and those that it monitors. The relation is symmetric.
 func permanentPeers(t *ring.Table, self ring.Replica) map[ring.Replica]bool {
-	if level := t.Settings.Level; level >= ring.AnyKeysLevel && level < clusterlevel.OnDemandLinks {
-		all := make(map[ring.Replica]bool, len(t.Members))
-		for i := range t.Members {
-			if m := &t.Members[i]; m.Node != self.Node {
-				all[m.Replica()] = true
-			}
-		}
-		return all
-	}
 	found := partitionPeers(t, self, math.MaxInt)
-	if t.Settings.Level < clusterlevel.OnDemandLinks {
-		return found
-	}
 	var up []ring.Replica
 	for i := range t.Members {
 		if m := &t.Members[i]; m.State != ring.MemberDown {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -27,8 +26,7 @@ func layout(t *testing.T, settings ring.Settings, nodes, empty int) *ring.Table 
 
 // TestNeighbours: every node has at least two neighbours, and each of them keeps a link back.
 func TestNeighbours(t *testing.T) {
-	groups, single := inGroups, ring.Settings{Partitions: 64, Replicas: 1, MinInSync: 1,
-		Level: clusterlevel.OnDemandLinks}
+	groups, single := inGroups, ring.Settings{Partitions: 64, Replicas: 1, MinInSync: 1}
 	groups.Partitions = 1024
 	for name, c := range map[string]struct {
 		table *ring.Table

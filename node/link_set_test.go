@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/entry"
@@ -20,8 +19,7 @@ import (
 
 var idleNodes = flag.Int("idle.nodes", 18, "nodes of the larger cluster in TestVirtualIdleCost; a multiple of 3")
 
-var inGroups = ring.Settings{Partitions: anyKeys.Partitions, Replicas: 3, MinInSync: 2,
-	Level: clusterlevel.OnDemandLinks, GroupSize: 3}
+var inGroups = ring.Settings{Partitions: anyKeys.Partitions, Replicas: 3, MinInSync: 2, GroupSize: 3}
 
 func (m *member) linkCount() int {
 	e := m.node.engine
@@ -76,30 +74,6 @@ func TestVirtualIdleCost(t *testing.T) {
 			require.LessOrEqual(t, frames, 2*2*4.0, "four beacons and four answers for each peer")
 		})
 	}
-}
-
-// TestVirtualLinksWaitForTheLevel: older releases open no link on demand.
-func TestVirtualLinksWaitForTheLevel(t *testing.T) {
-	bubble.Run(t, func(t *testing.T) {
-		v := newVirtual(t, 6, inGroups)
-		for _, c := range []struct{ level, links uint32 }{{clusterlevel.OnDemandLinks - 1, 5},
-			{clusterlevel.OnDemandLinks, 2}} {
-			v.setLevel(c.level)
-			v.pass(linkIdleTimeout + time.Second)
-			links, _ := v.idleCost(t)
-			require.EqualValues(t, c.links, links, "level %d", c.level)
-		}
-	})
-}
-
-func (v *virtual) setLevel(level uint32) {
-	v.coordinator.mu.Lock()
-	defer v.coordinator.mu.Unlock()
-	v.coordinator.update(func(t *ring.Table) *ring.Table {
-		next := *t
-		next.Version, next.Settings.Level, next.Settings.GroupSize = t.Version+1, level, 0
-		return &next
-	})
 }
 
 // unlinked waits until the primaries of the home and the participant have no links to each other.

@@ -31,7 +31,7 @@ type zoned struct {
 
 func newZoned(t *testing.T, v *virtual, options ...grpc.ServerOption) *zoned {
 	v.configure = func(c *Config) { c.Zone, c.ServerOptions = string(c.ID), options }
-	v.startAll(3, ring.Settings{Partitions: 1, Replicas: 3, MinInSync: 2, Level: ring.NearLevel})
+	v.startAll(3, ring.Settings{Partitions: 1, Replicas: 3, MinInSync: 2})
 	v.healthy()
 	z := &zoned{virtual: v, writer: v.client()}
 	for _, m := range v.members {

@@ -200,14 +200,6 @@ func (n *Node) partitionCount() uint32 {
 	return 0
 }
 
-// clusterLevel returns the cluster level that this node knows.
-func (n *Node) clusterLevel() uint32 {
-	if t := n.table.Load(); t != nil {
-		return t.Settings.Level
-	}
-	return 0
-}
-
 // dialOptions returns the options of a connection to another member. Those of the Config override extra.
 func (n *Node) dialOptions(extra ...grpc.DialOption) []grpc.DialOption {
 	options := append(codec.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))

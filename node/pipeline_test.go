@@ -12,14 +12,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
-var pipelining = ring.Settings{Partitions: anyKeys.Partitions, Replicas: 3, MinInSync: 2, Level: clusterlevel.Pipelines}
+var pipelining = ring.Settings{Partitions: anyKeys.Partitions, Replicas: 3, MinInSync: 2}
 
 func incrementsOf(key []byte, count int) []client.Op {
 	return slices.Repeat([]client.Op{{Kind: client.OpIncr, Key: key, Delta: 1}}, count)
@@ -44,18 +43,14 @@ func requireCountsUp(t *testing.T, results []client.OpResult) {
 	}
 }
 
-func TestVirtualPipelineNeedsItsLevel(t *testing.T) {
-	for level, inFlight := range map[uint32]int{clusterlevel.Pipelines - 1: 1, clusterlevel.Pipelines: 16} {
-		settings := pipelining
-		settings.Level = level
-		withTraps(t, settings, func(t *testing.T, c *trapped) {
-			_, resume := c.stopAt(entry.OpPut)
-			done := c.startBatch(t.Context(), incrementsOf(c.b, 40))
-			require.EqualValues(t, inFlight, c.primary(otherPartition).node.inFlight.Load())
-			resume()
-			requireCountsUp(t, <-done)
-		})
-	}
+func TestVirtualPipelineHasSeveralWritesInFlight(t *testing.T) {
+	withTraps(t, pipelining, func(t *testing.T, c *trapped) {
+		_, resume := c.stopAt(entry.OpPut)
+		done := c.startBatch(t.Context(), incrementsOf(c.b, 40))
+		require.EqualValues(t, 16, c.primary(otherPartition).node.inFlight.Load())
+		resume()
+		requireCountsUp(t, <-done)
+	})
 }
 
 // TestVirtualPipelineEqualsSingleCalls includes writes that fail, log nothing, are replayed or cannot be pipelined.

@@ -27,7 +27,7 @@ func putNumbered(t *testing.T, cl *client.Client, prefix string, n int) {
 
 // TestDeletePrefixSparesNewValues writes keys that the deletion has already listed, and keys that it lists later.
 func TestDeletePrefixSparesNewValues(t *testing.T) {
-	cl := newCluster(t, 1, ring.Settings{Partitions: 4, Replicas: 1, MinInSync: 1, Level: ring.TouchLevel}).client()
+	cl := newCluster(t, 1, ring.Settings{Partitions: 4, Replicas: 1, MinInSync: 1}).client()
 	const keys = maxScanKeys + 100
 	putNumbered(t, cl, "a/", keys)
 	putNumbered(t, cl, "a0", 1)

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/fence"
@@ -77,23 +76,14 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 		}
 	}
 	n.addDefaultTTLs(req)
-	for _, part := range req.Parts {
-		part.Renewal = part.Renewal && n.clusterLevel() >= clusterlevel.AtomicRenewals
-	}
 	if err := r.validate(req, partitions); err != nil {
 		return err
 	}
 	if partitions == 0 && req.Op == kringv1.Op_OP_TRANSACT {
-		// validate could not split the keys by partition. checkClusterLevel is no protection, because the map may have
-		// arrived since.
-		return wire.ErrNoMap
+		return wire.ErrNoMap // validate could not split the keys by partition
 	}
-	if err := n.checkClusterLevel(r, req); err != nil {
-		return err
-	}
-	req.KeepRefusal = req.KeepRefusal && n.clusterLevel() >= clusterlevel.Refusals
 	if req.Op == kringv1.Op_OP_TOUCH {
-		r.mutation.entry.Renewal = n.clusterLevel() >= clusterlevel.Renewals
+		r.mutation.entry.Renewal = true
 	}
 	if isMutation(req.Op) && (req.Op != kringv1.Op_OP_TRANSACT || transactionWrites(req)) && !fence.Exempt(req) {
 		var refusal *kverr.Error

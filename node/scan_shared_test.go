@@ -27,7 +27,7 @@ import (
 )
 
 // With so many partitions on each of three nodes, the stores use their range index.
-var indexed = ring.Settings{Partitions: 96, Replicas: 3, MinInSync: 2, Level: ring.NewestLevel}
+var indexed = ring.Settings{Partitions: 96, Replicas: 3, MinInSync: 2}
 
 // lister is the only writer of the keys below its prefix, so it knows what a listing must return.
 type lister struct {

@@ -168,7 +168,7 @@ func TestListingsBesideTransactions(t *testing.T) {
 func TestListingProceedsBesideRefusedPartitions(t *testing.T) {
 	slowtest.Mark(t)
 	c := &cluster{t: t, via: loopback{}}
-	c.startAll(3, ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2, Level: ring.NewestLevel})
+	c.startAll(3, ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2})
 	writer := c.client()
 	var all []string
 	for i := range 100 {

@@ -26,7 +26,7 @@ func (s *countedLog) Entries(p ring.PartitionID, from, to uint64, maxBytes int) 
 func TestVirtualStartReadsNoEntryAgain(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		v := unstartedVirtual(t)
-		v.startAll(1, ring.Settings{Partitions: 2, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
+		v.startAll(1, ring.Settings{Partitions: 2, Replicas: 1, MinInSync: 1})
 		m, cl := v.members[0], v.client()
 		for i := range 40 {
 			_, _, err := cl.Incr(t.Context(), coldKey(i%20), int64(i))

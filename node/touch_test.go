@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/entry"
@@ -22,7 +21,7 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-var touchable = ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2, Level: ring.TouchLevel}
+var touchable = ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2}
 
 func TestTouch(t *testing.T) {
 	c := newCluster(t, 3, touchable)
@@ -107,7 +106,7 @@ func TestTouchLosesNoIncrement(t *testing.T) {
 }
 
 func TestTouchedValuesCountAsInFlight(t *testing.T) {
-	c := newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1, Level: ring.TouchLevel})
+	c := newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1})
 	_, err := c.client().Put(t.Context(), []byte("k"), make([]byte, 1000))
 	require.NoError(t, err)
 	n := c.members[0].node
@@ -118,19 +117,6 @@ func TestTouchedValuesCountAsInFlight(t *testing.T) {
 	n.inFlight.Add(-1)
 	require.Zero(t, n.inFlightBytes.Add(-others))
 	require.Equal(t, kverr.Busy, answer.Code)
-}
-
-func TestTouchWaitsForTheLevel(t *testing.T) {
-	c := newCluster(t, 3, transactional)
-	cl, ctx, key := c.client(), t.Context(), []byte("k")
-	_, touched := cl.Touch(ctx, key, time.Hour)
-	_, _, added := cl.Incr(ctx, key, 1, client.TTLIfNew(time.Hour))
-	_, deleted := cl.DeletePrefix(ctx, key, nil)
-	for _, err := range []error{touched, added, deleted} {
-		require.ErrorContains(t, err, "kring level raise")
-	}
-	answer := c.request(&kringv1.Request{Op: kringv1.Op_OP_TOUCH, Key: key, RequestId: []byte("01234567"), Attempt: 1})
-	require.Equal(t, kverr.UpgradeFirst, answer.Code)
 }
 
 // TestVirtualTouches touches a key while its primary loses power. The touch must be applied exactly once, keep the value,
@@ -175,34 +161,30 @@ func TestVirtualTouches(t *testing.T) {
 	})
 }
 
-// Nodes of a lower level cannot decode the mark of a renewal in a transaction.
 func TestVirtualRenewalsInATransaction(t *testing.T) {
-	for level, want := range map[uint32]string{clusterlevel.Renewals: "renewed",
-		clusterlevel.AtomicRenewals: "written"} {
-		bubble.Run(t, func(t *testing.T) {
-			v := newVirtual(t, 3, ring.Settings{Partitions: 8, Replicas: 3, MinInSync: 2, Level: level})
-			v.healthy()
-			cl, ctx := v.client(), t.Context()
-			var ops []client.Op
-			for tag := range strings.FieldsSeq("{a} {b} {c} {d} {e} {f}") {
-				ops = append(ops, client.Op{Key: []byte(tag + "renewed"), Options: []client.Option{client.Renewal()}},
-					client.Op{Key: []byte(tag + "written")})
-			}
-			first := map[string]string{} // event of each tag
-			for change, err := range cl.Watch(ctx, client.Range{}, client.WatchOptions{SkipRenewals: true}) {
+	bubble.Run(t, func(t *testing.T) {
+		v := newVirtual(t, 3, ring.Settings{Partitions: 8, Replicas: 3, MinInSync: 2})
+		v.healthy()
+		cl, ctx := v.client(), t.Context()
+		var ops []client.Op
+		for tag := range strings.FieldsSeq("{a} {b} {c} {d} {e} {f}") {
+			ops = append(ops, client.Op{Key: []byte(tag + "renewed"), Options: []client.Option{client.Renewal()}},
+				client.Op{Key: []byte(tag + "written")})
+		}
+		first := map[string]string{} // event of each tag
+		for change, err := range cl.Watch(ctx, client.Range{}, client.WatchOptions{SkipRenewals: true}) {
+			require.NoError(t, err)
+			if change.Kind == client.ChangeSynced {
+				_, err := cl.Atomic(ctx, ops)
 				require.NoError(t, err)
-				if change.Kind == client.ChangeSynced {
-					_, err := cl.Atomic(ctx, ops)
-					require.NoError(t, err)
-				}
-				if tag, name, ok := strings.Cut(string(change.Key), "}"); ok && first[tag] == "" {
-					require.Equal(t, want, name, "level %d", level)
-					first[tag] = name
-				}
-				if len(first) == len(ops)/2 {
-					break
-				}
 			}
-		})
-	}
+			if tag, name, ok := strings.Cut(string(change.Key), "}"); ok && first[tag] == "" {
+				require.Equal(t, "written", name)
+				first[tag] = name
+			}
+			if len(first) == len(ops)/2 {
+				break
+			}
+		}
+	})
 }

@@ -106,14 +106,14 @@ func (s *session) recordTraffic(r *request) {
 	}
 	n.partitionLoad.CountRequest(req, bytes)
 	n.pacer.RecordRequest()
-	if s.fromGateway && n.clusterLevel() >= ring.BusyLevel {
+	if s.fromGateway {
 		return
 	}
 	n.traffic.Observe(writes, bytes, func() traffic.Request {
 		code := r.response.Code
 		out := traffic.Request{
 			Address: s.address, Accesses: keyUsesOf(req), Outcome: codeName(code),
-			Unauthorized: s.fromGateway || code == kverr.Forbidden || code == kverr.Unauthenticated,
+			Unauthorized: code == kverr.Forbidden || code == kverr.Unauthenticated,
 		}
 		if s.caller != nil {
 			out.Token = traffic.TokenOf(n.accessList.Load(), s.caller.token.Secret)

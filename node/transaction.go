@@ -173,38 +173,6 @@ func addPart(s *txn.Share, part *kringv1.Request_Part) *kverr.Error {
 	return nil
 }
 
-// checkClusterLevel returns an error if the cluster level that this node knows is too low for a checked request.
-func (n *Node) checkClusterLevel(r *request, req *kringv1.Request) *kverr.Error {
-	level := n.clusterLevel()
-	needs, what := uint32(0), ""
-	switch {
-	case level < ring.GuardLevel && (req.Guarded || slices.ContainsFunc(req.Parts, referencesGuards)):
-		needs, what = ring.GuardLevel, "guarded transactions need"
-	case len(req.Parts) > entry.MaxPartsAtLevel6 && level < ring.LargeTransactionLevel:
-		needs, what = ring.LargeTransactionLevel, "transactions of so many keys need"
-	case level >= ring.AnyKeysLevel:
-		return nil
-	case req.Op == kringv1.Op_OP_TOUCH && level < ring.TouchLevel:
-		needs, what = ring.TouchLevel, "a touch needs"
-	case req.Op == kringv1.Op_OP_TRANSACT && level < ring.TransactionLevel:
-		needs, what = ring.TransactionLevel, "transactions need"
-	case req.Op == kringv1.Op_OP_TRANSACT && len(r.mutation.propose.Others) > 0:
-		needs, what = ring.AnyKeysLevel, "transactions over several partitions need"
-	case len(req.Parts) > entry.MaxPartsOfOneTag:
-		needs, what = ring.AnyKeysLevel, "transactions of so many keys need"
-	}
-	if needs > level && n.table.Load() == nil {
-		return kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node has just started, and does not know the cluster level yet")
-	}
-	if needs > level {
-		return kverr.Newf(kverr.UpgradeFirst, "node %s knows cluster level %d, and %s %d", n.cfg.ID, level, what, needs)
-	}
-	req.Reservation = 0
-	return nil
-}
-
-func referencesGuards(part *kringv1.Request_Part) bool { return len(part.Condition.GetGuards()) > 0 }
-
 // inRequestOrder returns the states of an answer in the order of the request's parts. If a faulty client has used the ID of a running
 // request again, the states are those of the other request, and their number may differ.
 func (m *mutation) inRequestOrder(states []*kringv1.Response_State) []*kringv1.Response_State {

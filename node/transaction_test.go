@@ -18,7 +18,7 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-var transactional = ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2, Level: ring.TransactionLevel}
+var transactional = ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2}
 
 func TestTransaction(t *testing.T) {
 	c := newCluster(t, 3, transactional)
@@ -131,14 +131,6 @@ func TestTransactionsThatAreRefused(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, []kverr.Code{kverr.BadRequest, kverr.DifferentTags, kverr.KeyTooLong}, resp.GetCode(), "case %d: %v", i, resp)
 	}
-}
-
-// TestTransactionsWaitForTheLevel: a node of an earlier release could not read the log entry.
-func TestTransactionsWaitForTheLevel(t *testing.T) {
-	c := newCluster(t, 3, small)
-	_, err := c.client().Atomic(t.Context(), []client.Op{{Key: []byte("a"), Value: []byte("b")}})
-	require.Equal(t, kverr.UpgradeFirst, kverr.CodeOf(err))
-	require.ErrorContains(t, err, "kring level raise")
 }
 
 // TestTransfers moves amounts between accounts while nodes stop and start. Every read finds the same total.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -54,7 +53,6 @@ func (r *round) goKeys() {
 	r.ok(err)
 	r.equal(2, count)
 
-	r.true(r.client.HasLevel(ring.AnyKeysLevel), "the level is too low")
 	r.true(r.client.CoordinatorsTable().Version <= r.client.Table().Version, "the coordinators' map is newer than the one in use")
 	r.equal(r.Topology().Partitions, len(r.client.Preferred()))
 	r.true(r.client.Stats() != client.Stats{}, "no statistics")

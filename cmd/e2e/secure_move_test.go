@@ -102,8 +102,6 @@ func TestMoveToTLS(t *testing.T) {
 	})
 	s.loaded(t, 0, "", func(func() map[string]uint64) { s.restart(t, 0, "n1", func() {}) })
 
-	_, err = s.rest[0].RaiseLevel(t.Context(), 0)
-	require.NoError(t, err)
 	token, err := s.kring(t, "token", "create", "root", "--admin")
 	require.NoError(t, err)
 	_, err = s.kring(t, "token", "revoke", "anonymous")

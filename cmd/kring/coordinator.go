@@ -82,7 +82,7 @@ func newCoordinator() *cobra.Command {
 		"number of coordinators that form a new cluster: 1, 3 or 5; 0: join a running cluster")
 	f.IntVar(&config.BootstrapNodes, "bootstrap-nodes", bootstrapNodes, "number of nodes that form a new cluster")
 	config.BootstrapLevel = f.Uint32("bootstrap-level", defaults.BootstrapLevel,
-		"highest cluster level of a new cluster; lower it if members of an older release will join later")
+		"highest cluster level of a new cluster; lower it if members of the previous release will join later")
 	f.BoolVar(&config.BootstrapReadOnly, "bootstrap-read-only", false, "a new cluster takes no writes; for a future standby")
 	f.DurationVar(&config.BootstrapWait, "bootstrap-wait", bootstrapWait,
 		"until --bootstrap-nodes new nodes are there, wait this long for nodes of an existing cluster before founding a new one")

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
@@ -20,11 +19,7 @@ func TestTouchAndDelPrefix(t *testing.T) {
 		require.Equal(t, want, code, "%s: %s", line, errs)
 		return out + errs
 	}
-	await.Until(t, "the gateway knows the newest level", func() bool {
-		kring("level", "raise", "--addr", address)
-		code, _, _ := kring("touch", "a/1", "1h", "--addr", address)
-		return code == exit.NotFound
-	})
+	run(exit.NotFound, "touch a/1 1h")
 	run(exit.OK, "incr a/1 --ttl 1h")
 	require.Contains(t, run(exit.OK, "ls -o json"), "expires")
 	require.Contains(t, run(exit.OK, "touch a/1 --ttl 2h"), "expires in 2h0m0s, version ")

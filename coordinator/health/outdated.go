@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/concern"
@@ -26,14 +25,13 @@ func (l *concernList) addOutdatedJobs(in *Input) {
 	tooOld := func(newest uint32) bool { return newest != 0 && newest < level }
 	for _, n := range state.Streams(in.State.Backups) {
 		name := n.GetTarget().GetName()
-		if tooOld(n.GetNewestLevel()) || name == "" && level >= clusterlevel.Revisions {
+		if tooOld(n.GetNewestLevel()) || name == "" {
 			add(strings.TrimSuffix("the continuous backup into "+name, " into "), "kring backup --continuous")
 		}
 	}
 	n := in.State.Standby
 	// A report without a round is of an applier that writes no record.
-	noRecord := level >= clusterlevel.StandbyRecord && n.GetApplierLevel() == 0 &&
-		n.GetProgress().GetApplied() != nil && n.GetProgress().GetRound() == 0
+	noRecord := n.GetApplierLevel() == 0 && n.GetProgress().GetApplied() != nil && n.GetProgress().GetRound() == 0
 	if in.State.Table.Settings.Fence.Standby() && (tooOld(n.GetApplierLevel()) || noRecord) {
 		add("the applier", "kring restore --follow")
 	}

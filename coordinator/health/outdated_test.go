@@ -26,13 +26,11 @@ func TestStatusNamesJobsThatAreTooOldForTheLevel(t *testing.T) {
 		}
 		return members
 	}
-	require.Empty(t, named(9, 0, 0, 0))
-	require.Empty(t, named(10, 0, 0, 1))
-	require.Empty(t, named(11, 0, 0, 1), "they have not reported since the raise")
-	require.Empty(t, named(11, 11, 11, 1))
-	require.Equal(t, []string{"the applier"}, named(10, 0, 0, 0))
-	require.Equal(t, []string{"the continuous backup into /t", "the applier"}, named(11, 10, 10, 1))
-	for level := uint32(clusterlevel.Revisions); level <= ring.NewestLevel+1; level++ {
+	const floor = clusterlevel.Floor
+	require.Empty(t, named(floor, 0, 0, 1), "they have not reported since the raise")
+	require.Empty(t, named(floor, floor, floor, 1))
+	require.Equal(t, []string{"the applier"}, named(floor, 0, 0, 0))
+	for level := uint32(floor); level <= ring.NewestLevel+1; level++ {
 		require.Equal(t, []string{"the continuous backup into /t"}, named(level, level-1, level, 1))
 		require.Equal(t, []string{"the applier"}, named(level, level+1, level-1, 1))
 	}

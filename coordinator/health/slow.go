@@ -26,8 +26,6 @@ func (l *concernList) addSlowNodes(in *Input) {
 		switch {
 		case reason == "" || m.Sidelined:
 			continue
-		case t.Settings.Level < ring.SidelineLevel:
-			remedy += fmt.Sprintf("from cluster level %d on, the coordinators sideline such a node", ring.SidelineLevel)
 		case all.GetOff():
 			remedy += "automatic sidelining is off, but you can run: kring sideline " +
 				wording.ShellWord(string(m.Node))

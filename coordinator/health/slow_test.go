@@ -13,9 +13,7 @@ import (
 func TestSlowNodesAreConcerns(t *testing.T) {
 	c := healthy()
 	c.Slow = map[ring.NodeID]string{"n2": "its network is slow"}
-	require.Contains(t, Concerns(&c.Input, nil)[0].GetRemedy(), "from cluster level 7 on")
-
-	c.State.Table.Settings.Level, c.State.Table.Members[2].Sidelined = ring.SidelineLevel, true
+	c.State.Table.Members[2].Sidelined = true
 	c.State.Sidelining = &kringv1.Sidelining{Nodes: []*kringv1.Sideline{{NodeId: "n3", Reason: "its disk is slow", HoldMillis: 15_000}}}
 	all := Concerns(&c.Input, nil)
 	require.Len(t, all, 2)

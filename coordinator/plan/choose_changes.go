@@ -212,16 +212,11 @@ func (m *Plan) startJoiners(in *Input, p *ring.Partition, at movePriority, count
 		}
 		m.moveCounts.Begun++
 		next, reason = joined, joinReasonText(at, m.reasonForAdd(p, v, i), r)
-		if m.settings.Level >= ring.OperationsLevel {
-			begun = append(begun, m.moveOf(in, p, v, i).Planned())
-		}
+		begun = append(begun, m.moveOf(in, p, v, i).Planned())
 	}
 	if reason != "" {
 		change := changeCommand(&next, reason)
-		change.Moves, change.Inputs = begun, m.inputsHash
-		if m.inputsHash != 0 {
-			change.Group = m.targets[p.ID].group
-		}
+		change.Moves, change.Inputs, change.Group = begun, m.inputsHash, m.targets[p.ID].group
 		m.changes = append(m.changes, change)
 	}
 }

@@ -42,8 +42,7 @@ func TestDiskAtAThresholdKeepsItsState(t *testing.T) {
 
 func TestFullNodeIsSetAsideOnlyIfOthersHaveRoom(t *testing.T) {
 	table := *statetest.Formed(t).State.Table
-	setAside := func(level uint32, others Condition) bool {
-		table.Settings.Level = level
+	setAside := func(others Condition) bool {
 		v := View{}
 		for i := range table.Members {
 			v[table.Members[i].Node] = others
@@ -52,7 +51,6 @@ func TestFullNodeIsSetAsideOnlyIfOthersHaveRoom(t *testing.T) {
 		changes := StateChanges(&table, v)
 		return len(changes) > 0 && changes[0].GetFull()
 	}
-	require.True(t, setAside(ring.StandingLevel, Condition{}))
-	require.False(t, setAside(ring.StandingLevel, Condition{Full: true}), "all disks fill together")
-	require.False(t, setAside(ring.StandingLevel-1, Condition{}), "older coordinators do not know the field")
+	require.True(t, setAside(Condition{}))
+	require.False(t, setAside(Condition{Full: true}), "all disks fill together")
 }

@@ -7,17 +7,13 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
 // hashInputs returns a hash of what may justify the return of a copy: the members, settings and weights. It omits
-// figures that change all the time, such as free space. It returns 0 if the cluster stores no intents.
+// figures that change all the time, such as free space. It is never 0.
 func (m *Plan) hashInputs() uint64 {
-	if m.settings.Level < clusterlevel.Intents {
-		return 0
-	}
 	w := &m.partitionWeights
 	b := fmt.Appendln(nil, m.settings.Replicas, m.settings.GroupSize, m.settings.PrimaryZones, w.Load, w.Bytes, w.Near)
 	for i := range m.members {
@@ -67,9 +63,6 @@ func (m *Plan) isBeingReplaced(p *ring.Partition, r ring.Replica) bool {
 
 // intentsAfter returns the intents that the coordinators would have after these moves of the plan have ended.
 func (m *Plan) intentsAfter(moves []Move) state.Intents {
-	if m.inputsHash == 0 {
-		return state.Intents{}
-	}
 	next := state.Intents{Inputs: m.inputsHash, ByPartition: make([]*kringv1.PartitionIntent, len(m.targets))}
 	for i := range next.ByPartition {
 		old := m.intents.Of(ring.PartitionID(i))

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -36,7 +35,7 @@ func (old *lagTracker) observe(in *Input, now time.Time) (*lagTracker, laggingCo
 	}
 	for i := range t.Members {
 		m := &t.Members[i]
-		if !m.Sidelined || !in.Out[m.Node] || t.Settings.Level < clusterlevel.Intents {
+		if !m.Sidelined || !in.Out[m.Node] {
 			continue
 		}
 		var ids []ring.PartitionID
@@ -70,7 +69,7 @@ func (m *Plan) discountedCopies(p *ring.Partition, s *copyStatus) []ring.Replica
 		c := m.member(r)
 		return p.IsJoining(r) && c.Sidelined && c.out && !c.isDraining()
 	}
-	if m.settings.Level < clusterlevel.Intents || len(p.Joining) == 0 || !slices.ContainsFunc(s.holders, isOut) {
+	if len(p.Joining) == 0 || !slices.ContainsFunc(s.holders, isOut) {
 		return nil
 	}
 	lags := func(r ring.Replica) bool { return m.member(r).lagging.Has(p.ID) }

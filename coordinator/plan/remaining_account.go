@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -71,7 +70,7 @@ func (l *Remaining) accountOf(op *kringv1.Operation) account {
 // addPlannedMoves adds the moves of this plan and the later ones that count for op, unless they are stored.
 func (l *Remaining) addPlannedMoves(a *account, op *kringv1.Operation, pending []pendingCopies) {
 	counts := l.attributedTo(op)
-	countsBegun := l.Table.Settings.Level < clusterlevel.Intents || a.arrived.Copies > 0
+	countsBegun := a.arrived.Copies > 0
 	for _, m := range slices.Concat(l.Moves, l.LaterMoves()) {
 		p, c := &l.Table.Partitions[m.Partition], &pending[m.Partition] // the map may be newer than the plan
 		if p.IsInSync(m.To) || !m.unplaced && slices.Contains(c.receivers, m.To.Node) {
@@ -151,7 +150,7 @@ func (l *Remaining) addEstimates(a *account, op *kringv1.Operation) {
 	if onlyDeletes {
 		a.expect(l.Of(op))
 	}
-	if isJoin && op.GetMoved() == nil { // below ring.OperationsLevel
+	if isJoin && op.GetMoved() == nil { // it has started below clusterlevel.Operations
 		a.arrived = l.copiesOnNode(node)
 	} else if onlyDeletes || op.GetMoved() == nil {
 		a.arrived = announced.minus(a.pending)

@@ -14,13 +14,10 @@ import (
 //   - A zone: the copies that must leave a crowded zone.
 //   - A join, an undrain, a weight or a zone: the difference between the node's copies before and after.
 
-// Count sets the totals of op, which starts with l's plan. From ring.OperationsLevel on, it also sets what Minimum needs later.
+// Count sets the totals of op, which starts with l's plan. It also sets what Minimum needs later.
 func (l *Remaining) Count(op *kringv1.Operation) {
 	a := l.accountOf(op)
 	op.CopiesTotal, op.BytesTotal = a.total().Copies, a.total().Bytes
-	if l.Table.Settings.Level < ring.OperationsLevel {
-		return
-	}
 	var least Share
 	if leaving := leavingNodes(op); leaving != nil || op.GetKind() == state.OpReplication {
 		for i := range l.Table.Partitions {

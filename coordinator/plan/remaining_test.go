@@ -111,7 +111,7 @@ func TestProgressWithoutAPlan(t *testing.T) {
 
 func TestMinimumOfAWeight(t *testing.T) {
 	m := newMover(10)
-	m.table.Settings.Level, m.table.Members = ring.OperationsLevel, make([]ring.Member, 2)
+	m.table.Members = make([]ring.Member, 2)
 	took := int64(6000)
 	left := func() *Remaining {
 		return &Remaining{

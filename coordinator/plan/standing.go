@@ -84,7 +84,7 @@ func (v View) Standbys(t *ring.Table) (following, behind map[ring.NodeID]int) {
 }
 
 // StateChanges returns the members whose entry in the partition map must change. Failed members go from up to down, and
-// healthy ones from down to up. From ring.StandingLevel on, the map also says which members are reluctant or full.
+// healthy ones from down to up. The map also says which members are reluctant or full.
 func StateChanges(t *ring.Table, v View) []*kringv1.SetMemberStatesCommand_MemberStateChange {
 	var changes []*kringv1.SetMemberStatesCommand_MemberStateChange
 	for i := range t.Members {
@@ -93,7 +93,7 @@ func StateChanges(t *ring.Table, v View) []*kringv1.SetMemberStatesCommand_Membe
 		if c.Health == Suspect {
 			continue
 		}
-		if t.Settings.Level >= ring.StandingLevel && c.Health == Healthy && c.Reported {
+		if c.Health == Healthy && c.Reported {
 			next.Full = c.NoSpace && (m.Full || v.othersHaveRoom(t))
 		} else {
 			next.Reluctant = m.Reluctant

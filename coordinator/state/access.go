@@ -7,9 +7,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 )
 
 // maxTokens bounds the list of tokens.
@@ -21,9 +21,9 @@ var openAccessTokens = []*kringv1.Token{{Name: "anonymous", Admin: true}}
 
 // setToken applies the command. The list and its tokens are replaced and never modified, because others read them.
 func (s *State) setToken(index uint64, c *kringv1.SetTokenCommand) error {
-	if s.Table.Settings.Level < ring.TokenLevel {
+	if s.Table.Settings.Level < clusterlevel.Tokens {
 		return kverr.Newf(kverr.UpgradeFirst, "tokens need cluster level %d, and the level is %d: once all members run this release, run "+
-			"'kring level raise'", ring.TokenLevel, s.Table.Settings.Level)
+			"'kring level raise'", clusterlevel.Tokens, s.Table.Settings.Level)
 	}
 	if list := c.GetList(); list != nil {
 		s.Access = proto.CloneOf(list)

@@ -7,9 +7,9 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 )
 
 func names(list *kringv1.AccessList) (out []string) {
@@ -24,7 +24,7 @@ func TestTokens(t *testing.T) {
 	require.NoError(t, s.Apply(statetest.MintCommand(4, 1, 1)))
 	shop := &kringv1.Token{Name: "shop", Hash: make([]byte, 32), Write: [][]byte{[]byte("shop/")}}
 	statetest.Refused(t, kverr.UpgradeFirst, s.Apply(state.SetToken("shop", shop)), "older members would not respect it")
-	require.NoError(t, s.Apply(state.RaiseLevelTo(ring.TokenLevel)))
+	require.NoError(t, s.Apply(state.RaiseLevelTo(clusterlevel.Tokens)))
 	require.Nil(t, s.State.Access, "everybody may do everything")
 
 	require.NoError(t, s.Apply(state.SetToken("shop", shop)))

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/machine"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -12,9 +13,9 @@ import (
 
 func (s *State) checkGroupSize(size uint32) error {
 	switch settings := s.Table.Settings; {
-	case settings.Level < ring.GroupLevel:
+	case settings.Level < clusterlevel.Groups:
 		return kverr.Newf(kverr.UpgradeFirst, "groups need cluster level %d, and the level is %d: once all members run this release, "+
-			"run 'kring level raise'", ring.GroupLevel, settings.Level)
+			"run 'kring level raise'", clusterlevel.Groups, settings.Level)
 	case size != 0 && (size < settings.Replicas || size > ring.MaxGroupSize):
 		return kverr.Newf(kverr.BadRequest, "groups of %d nodes: write %d (the number of copies) to %d", size, settings.Replicas, ring.MaxGroupSize)
 	}

@@ -5,9 +5,9 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 )
 
 // The cluster level (ring.NewestLevel) is part of the replicated settings. The level that each member supports is not:
@@ -39,7 +39,7 @@ func (s *State) raiseClusterLevel(index uint64, c *kringv1.RaiseLevelCommand) er
 // RaiseLevelTo returns the command that raises the cluster level.
 func RaiseLevelTo(level uint32) *kringv1.CoordinatorCommand {
 	return &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_RaiseLevel{
-		RaiseLevel: &kringv1.RaiseLevelCommand{Level: level, StopsOlder: level > ring.TokenLevel},
+		RaiseLevel: &kringv1.RaiseLevelCommand{Level: level, StopsOlder: level > clusterlevel.Tokens},
 	}}
 }
 

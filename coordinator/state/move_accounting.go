@@ -26,7 +26,7 @@ func HasArrived(t *ring.Table, p *ring.Partition, m *kringv1.StoredMove) bool {
 // startMoveAccounting gives a new operation its account, with the moves in progress that serve it. planned has the
 // leader's figures, and may be nil.
 func (s *State) startMoveAccounting(op, planned *kringv1.Operation) {
-	if s.Table.Settings.Level >= ring.OperationsLevel {
+	if s.Table.Settings.Level >= clusterlevel.Operations {
 		op.Moved, op.Minimum, op.HeldBefore = &kringv1.Amount{}, planned.GetMinimum(), planned.GetHeldBefore()
 	}
 	serves := func(in *kringv1.PartitionIntent, m *kringv1.StoredMove) bool {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -51,9 +52,9 @@ func (s *State) checkOperation(op *kringv1.Operation) error {
 // checkOperationNodes checks each node of an operation.
 func (s *State) checkOperationNodes(op *kringv1.Operation) error {
 	ids := Subjects(op)
-	if level := s.Table.Settings.Level; len(ids) > 1 && level < ring.OperationsLevel {
+	if level := s.Table.Settings.Level; len(ids) > 1 && level < clusterlevel.Operations {
 		return kverr.Newf(kverr.UpgradeFirst, "an operation with several nodes needs cluster level %d, and the level is %d: name one node, "+
-			"or run 'kring level raise' once all members run this release", ring.OperationsLevel, level)
+			"or run 'kring level raise' once all members run this release", clusterlevel.Operations, level)
 	}
 	for i, id := range ids {
 		m, err := s.knownNode(id)
@@ -136,7 +137,7 @@ func (s *State) checkNotAlreadyDrained(m *ring.Member) error {
 	case copies == 0:
 		return kverr.Newf(kverr.Conflict, "node %s has been drained already: kring remove %s forgets it, kring undrain %s gives it its "+
 			"share again", m.Node, shellWord(m.Node), shellWord(m.Node))
-	case s.Table.Settings.Level < ring.OperationsLevel: // coordinators of older releases would refuse the command
+	case s.Table.Settings.Level < clusterlevel.Operations: // a log from that time must replay to the same state
 		return kverr.Newf(kverr.Conflict, "node %s drains without an operation, and still has %d copies: kring members shows them, "+
 			"kring undrain %s ends the drain", m.Node, copies, shellWord(m.Node))
 	}
@@ -206,7 +207,7 @@ func (s *State) checkReplace(m *ring.Member, by string) error {
 	other := s.Table.Member(ring.NodeID(by))
 	var coming []string
 	switch {
-	case other == nil && s.Table.Settings.Level >= ring.OperationsLevel:
+	case other == nil && s.Table.Settings.Level >= clusterlevel.Operations:
 		if len(by) > maxNodeIDBytes || strings.ContainsFunc(by, func(r rune) bool { return r <= ' ' || r == '/' || r == 0x7f }) {
 			return kverr.Newf(kverr.BadRequest, "no node can have the id %q: leave out spaces, control characters and '/'", Cut(by, maxNodeIDBytes))
 		}

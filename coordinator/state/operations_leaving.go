@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -78,7 +79,7 @@ func (s *State) startReplacement(index uint64, now int64, op *kringv1.Operation)
 		successor = s.Table.Member(successor.Node)
 	}
 	own := successor.Weight != ring.DefaultWeight || s.Overrides[successor.Node].Weight != 0
-	if s.Table.Settings.Level >= ring.OperationsLevel && !own && old.Weight != successor.Weight {
+	if s.Table.Settings.Level >= clusterlevel.Operations && !own && old.Weight != successor.Weight {
 		op.InheritedWeight, op.WeightBefore = old.Weight, successor.Weight
 		s.updateNodeOverride(index, now, successor, func(o *Override) { o.Weight = old.Weight })
 	}
@@ -88,7 +89,7 @@ func (s *State) startReplacement(index uint64, now int64, op *kringv1.Operation)
 // in the same step, so it never receives copies as an additional node.
 func (s *State) resumeReplacementBy(index uint64, now int64, id ring.NodeID) bool {
 	waiting := s.replacementsBy(string(id))
-	if len(waiting) == 0 || s.Table.Settings.Level < ring.OperationsLevel {
+	if len(waiting) == 0 || s.Table.Settings.Level < clusterlevel.Operations {
 		return false
 	}
 	next := proto.CloneOf(waiting[0])

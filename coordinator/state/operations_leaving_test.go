@@ -7,15 +7,16 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
 
-// sixNodes returns a cluster at ring.OperationsLevel. n5 and n6 have no copies.
+// sixNodes returns a cluster at clusterlevel.Operations. n5 and n6 have no copies.
 func sixNodes(t *testing.T) *statetest.Scribe {
 	s := statetest.Formed(t)
-	s.Must(state.RaiseLevelTo(ring.OperationsLevel))
+	s.Must(state.RaiseLevelTo(clusterlevel.Operations))
 	s.Must(statetest.RegisterCommand("", statetest.Member(5)))
 	s.Must(statetest.RegisterCommand("", statetest.Member(6)))
 	return s
@@ -85,7 +86,7 @@ func TestDrainedIsDerivedFromTheMap(t *testing.T) {
 	s := statetest.Formed(t)
 	s.Must(statetest.OpChangeCommand(s.Start(drain).GetId(), state.OpFailed, "the coordinators were restored"))
 	require.ErrorContains(t, s.Apply(statetest.StartCommand(drain, "")), "still has 12 copies")
-	s.Must(state.RaiseLevelTo(ring.OperationsLevel))
+	s.Must(state.RaiseLevelTo(clusterlevel.Operations))
 	again := s.Start(drain)
 	s.Without("n1")
 	s.Must(statetest.OpChangeCommand(again.GetId(), state.OpDone, ""))
@@ -94,7 +95,7 @@ func TestDrainedIsDerivedFromTheMap(t *testing.T) {
 
 func TestASuccessorThatStartsLater(t *testing.T) {
 	s := statetest.Formed(t)
-	s.Must(state.RaiseLevelTo(ring.OperationsLevel))
+	s.Must(state.RaiseLevelTo(clusterlevel.Operations))
 	s.Must(statetest.OpChangeCommand(s.Start(&kringv1.Operation{Kind: state.OpWeight, NodeId: "n3", Weight: 250}).GetId(), state.OpDone, ""))
 	statetest.Refused(t, kverr.BadRequest, s.Apply(statetest.StartCommand(&kringv1.Operation{Kind: state.OpReplace, NodeId: "n3", OtherNodeId: "a b"}, "")))
 	op := s.Start(&kringv1.Operation{Kind: state.OpReplace, NodeId: "n3", OtherNodeId: "n7"})

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -52,7 +53,7 @@ func (s *State) Overridden(m ring.Member) ring.Member {
 
 // zoneWithMachine returns an operator's zone for a node that has registered with own. The node keeps its machine, unless zone names one.
 func (s *State) zoneWithMachine(own, zone string) string {
-	if _, named := ring.SplitZone(zone); named != "" || s.Table.Settings.Level < ring.BalanceLevel {
+	if _, named := ring.SplitZone(zone); named != "" || s.Table.Settings.Level < clusterlevel.Balance {
 		return zone
 	}
 	_, machine := ring.SplitZone(own)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -69,7 +70,7 @@ func TestZoneKeepsTheMachine(t *testing.T) {
 	starts(2, "h1")
 	set("b")
 	require.Equal(t, "b", zone(), "older coordinators must come to the same result")
-	s.Must(state.RaiseLevelTo(ring.BalanceLevel))
+	s.Must(state.RaiseLevelTo(clusterlevel.Balance))
 	set("")
 	require.Equal(t, "machine=h1", zone())
 	set("b/machine=other")

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -25,7 +26,7 @@ func (s *State) recoverPartitions(index uint64, now int64, c *kringv1.RecoverPar
 			out[i].Err = ChangeError(err)
 			continue
 		}
-		p.Recovered = s.Table.Settings.Level >= ring.ConcernLevel && len(p.InSync) < int(s.Table.Settings.MinInSync)
+		p.Recovered = s.Table.Settings.Level >= clusterlevel.Concerns && len(p.InSync) < int(s.Table.Settings.MinInSync)
 		seen[item.GetPartition()] = true
 		out[i].Partition = p
 		decided = append(decided, p)

@@ -23,9 +23,9 @@ const MaxRestoreKeys = 16384
 
 // Backups is what the coordinators know of backups and restores of the keys.
 type Backups struct {
-	Newest   time.Time `json:"newest,omitzero"`    // the moment of the newest complete backup
-	Stream   time.Time `json:"stream,omitzero"`    // the newest moment that all continuous backups have reported as saved
-	Streams  []Stream  `json:"streams,omitempty"`  // set from cluster level 9 on
+	Newest   time.Time `json:"newest,omitzero"` // the moment of the newest complete backup
+	Stream   time.Time `json:"stream,omitzero"` // the newest moment that all continuous backups have reported as saved
+	Streams  []Stream  `json:"streams,omitempty"`
 	Restores []Restore `json:"restores,omitempty"` // unfinished restores only
 }
 

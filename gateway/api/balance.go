@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Spread says how evenly load and bytes are spread over the nodes. The leader measures them every 7 s, from cluster level 9 on.
+// Spread says how evenly load and bytes are spread over the nodes. The leader measures them every 7 s.
 //
 // Load is in requests a second, and each 16 KiB of a request counts as one more. Bytes are those of keys and values, before
 // compression.

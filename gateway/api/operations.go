@@ -50,7 +50,7 @@ type Operation struct {
 	CopiesTotal int       `json:"copies_total"`
 	BytesTotal  uint64    `json:"bytes_total"`
 	Progress    *Progress `json:"progress,omitempty"` // set in answers to GET, until the operation ends
-	Moved       *Work     `json:"moved,omitempty"`    // the copies that have arrived for it; from cluster level 9 on
+	Moved       *Work     `json:"moved,omitempty"`    // the copies that have arrived for it
 	Minimum     *Work     `json:"minimum,omitempty"`  // the least that it had to move; set once it is done
 
 	// Nodes that join together are one change. Each has an operation of its own, with its part of the figures.
@@ -227,7 +227,7 @@ type Limits struct {
 	NodeBytesPerSecond        uint64 `json:"node_bytes_per_second"`
 	RepairFloorBytesPerSecond uint64 `json:"repair_floor_bytes_per_second"`
 	Guard                     Guard  `json:"guard"`
-	// BalancePaused stops the automatic balance. Operations continue. It needs cluster level 10.
+	// BalancePaused stops the automatic balance. Operations continue.
 	BalancePaused bool `json:"balance_paused,omitempty"`
 }
 

@@ -14,14 +14,14 @@ type Op uint8
 
 // The operations. Applying an entry twice has the same effect as applying it once.
 const (
-	OpNoop   Op = 1 // opens an epoch; from cluster level 15 on, it may store an answer instead
+	OpNoop   Op = 1 // opens an epoch, or stores an answer
 	OpPut    Op = 2
 	OpDelete Op = 3
 	OpExpire Op = 4 // deletes a key that the primary found to be past Attributes.ExpiresMillis
-	// OpTransaction puts and deletes several keys at once (Entry.Parts). Releases before cluster level 2 refuse it.
+	// OpTransaction puts and deletes several keys at once (Entry.Parts).
 	OpTransaction Op = 5
 
-	// The entries of a transaction over several partitions, from cluster level 6 on. Each has a Run.
+	// The entries of a transaction over several partitions. Each has a Run.
 	OpPrepare Op = 6 // locks keys
 	OpDecide  Op = 7 // commits the transaction, and writes the keys of its home (Entry.Parts)
 	OpResolve Op = 8 // ends a lock; after a commit, it writes the keys (Entry.Parts)
@@ -69,7 +69,7 @@ type Entry struct {
 	Value       []byte
 	Attributes  Attributes
 	IsNumber    bool         // Value is the decimal result of an increment
-	Renewal     bool         // the put changes only the expiry; from cluster level 12 on, in Parts from 13
+	Renewal     bool         // the put changes only the expiry
 	Idempotency *Idempotency // nil: none
 	Parts       []Entry      // a transaction's puts and deletes, each with the Seq, Epoch and HybridTime of e
 	Run         *Run         // set in a transaction over several partitions

@@ -65,7 +65,7 @@ func TestLargestDecisionFits(t *testing.T) {
 	e := entry.Entry{
 		Op: entry.OpDecide, Parts: []entry.Entry{part},
 		Idempotency: &entry.Idempotency{Key: make([]byte, entry.MaxIdempotencyKeyBytes), Hash: make([]byte, entry.MaxIdempotencyHashBytes)},
-		Run:         &entry.Run{Votes: make([]entry.Vote, entry.MaxPartsAtLevel6-1), Forgotten: make([]uint32, entry.MaxForgotten)},
+		Run:         &entry.Run{Votes: make([]entry.Vote, 1023), Forgotten: make([]uint32, entry.MaxForgotten)},
 	}
 	require.NoError(t, entry.Decode(entry.Encode(nil, &e), new(entry.Entry)))
 

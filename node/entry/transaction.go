@@ -22,17 +22,11 @@ const partHeaderBytes = 9
 // MaxParts is the largest number of parts of a transaction. All of them together may take MaxValueBytes.
 const MaxParts = 10000
 
-// MaxGuardedParts is MaxParts for a guarded transaction, from cluster level 8 on. Earlier releases cannot decode it.
+// MaxGuardedParts is MaxParts for a guarded transaction.
 const MaxGuardedParts = 100_000
 
 // maxEncodedParts leaves room for the key that a guarded Prepare repeats.
 const maxEncodedParts = MaxGuardedParts + 1
-
-// MaxPartsAtLevel6 is MaxParts at cluster level 6. Earlier releases cannot decode larger transactions.
-const MaxPartsAtLevel6 = 1024
-
-// MaxPartsOfOneTag is MaxParts below cluster level 6. Earlier releases cannot decode larger transactions.
-const MaxPartsOfOneTag = 128
 
 func (e *Entry) validateTransaction() error {
 	switch {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -28,7 +29,7 @@ func (m *membership) loadAndRecordStart(id Identity) (err error) {
 	if m.settings, err = readSettings(m.fs, m.dir); err != nil {
 		return err
 	}
-	if m.starts, err = recordStart(m.fs, m.dir, m.settings.Level >= ring.ValueFilesLevel); err != nil {
+	if m.starts, err = recordStart(m.fs, m.dir, m.settings.Level >= clusterlevel.ValueFiles); err != nil {
 		return err
 	}
 	if err := m.onSettings(m.settings); err != nil {

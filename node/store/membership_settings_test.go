@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
@@ -24,7 +25,7 @@ func TestSettings(t *testing.T) {
 	require.True(t, strings.HasPrefix(string(readFile(t, fs, fs.PathJoin("node", "SETTINGS"))), "kring-settings 1\n"),
 		"releases without levels read it")
 	second := first
-	second.Replicas, second.Level, second.GroupSize = 5, ring.GroupLevel, 5
+	second.Replicas, second.Level, second.GroupSize = 5, clusterlevel.Groups, 5
 	require.NoError(t, s.SetSettings(second))
 	require.NoError(t, s.Close())
 

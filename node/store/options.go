@@ -66,7 +66,7 @@ type Options struct {
 	// MemTableBytes is the size of a Pebble memtable. Up to four exist at a time.
 	MemTableBytes int64
 	// SeparateBytes is the length from which a value is kept in a value file and not in Pebble, once the cluster has
-	// ring.ValueFilesLevel (Store.SetSettings).
+	// clusterlevel.ValueFiles (Store.SetSettings).
 	SeparateBytes int
 	// ReclaimAfter is the least time from the deletion of a partition's old data to the compaction that frees its disk
 	// space. The wait is random, up to twice as long, so that nodes do not compact at the same time. Each further

@@ -42,7 +42,7 @@ func (a *itemArena) alloc(n int) (taken []byte) {
 // dataKey and value. at is the pointer in the record, if it has one.
 //
 // A damaged value must not keep its partition from getting more replicas. So once its repair has failed, its item has a
-// pointer to lostFileNumber, and the receiver tries the repair, too. Older releases would refuse such an item.
+// pointer to lostFileNumber, and the receiver tries the repair, too.
 func (d *diskStore) toItem(values valueSource, dataKey, value []byte, at valuePointer, room *itemArena) (item Item, err error) {
 	if err := checkRecord(dataKey, value); err != nil {
 		return Item{}, fmt.Errorf("%w; %s", err, diskio.CorruptionAdvice)
@@ -51,7 +51,7 @@ func (d *diskStore) toItem(values valueSource, dataKey, value []byte, at valuePo
 	if !at.separated() {
 		item.Value = append(room.alloc(len(value)), value...)
 	} else if item.Value, err = appendInline(values, room.alloc(len(value)+int(at.length)), value, at); err != nil {
-		if !d.damage.lookupValue(at).repairFailed || d.Settings().Level < ring.RepairLevel {
+		if !d.damage.lookupValue(at).repairFailed {
 			return Item{}, err
 		}
 		item.Value = lostRecord(item.Key, value, at)

@@ -7,12 +7,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
 
-// Compactions write everything in Pebble several times. So from ring.ValueFilesLevel on, a large value stays where the
+// Compactions write everything in Pebble several times. So from clusterlevel.ValueFiles on, a large value stays where the
 // log has written it, and Pebble gets a pointer (value_pointer.go). The idea is from WiscKey (Lu et al., 2016).
 //
 //  1. Apply stages a pointer into the log. The record still has the version, the length and the attributes, so only a
@@ -165,7 +166,7 @@ func appendInline(values valueSource, dst, record []byte, at valuePointer) ([]by
 
 // maybeEnableValueSeparation begins to separate values if the cluster level allows it.
 func (d *diskStore) maybeEnableValueSeparation(s ring.Settings) error {
-	if s.Level < ring.ValueFilesLevel || d.valueSeparation.Load() {
+	if s.Level < clusterlevel.ValueFiles || d.valueSeparation.Load() {
 		return nil
 	}
 	if err := d.valueFiles.prepareDirectory(); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/account"
@@ -21,7 +22,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-var withValueFiles = ring.Settings{ClusterID: "c", Partitions: 16, Replicas: 1, MinInSync: 1, Level: ring.ValueFilesLevel}
+var withValueFiles = ring.Settings{ClusterID: "c", Partitions: 16, Replicas: 1, MinInSync: 1, Level: clusterlevel.ValueFiles}
 
 const (
 	largeBytes = 4 << 10

@@ -36,8 +36,8 @@ type Config struct {
 	LargeValue int
 
 	// Zone is where this client runs, as the nodes' --zone names it. Get and Head then ask an in-sync copy in that zone. It
-	// answers only if it can prove that its value is current, and otherwise the primary does. So no guarantee changes. This
-	// needs cluster level 9. Empty: all reads go to the primary.
+	// answers only if it can prove that its value is current, and otherwise the primary does. So no guarantee changes.
+	// Empty: all reads go to the primary.
 	Zone string
 	// Beside names the node whose zone this client shares. Once the partition map has that node, its zone there replaces Zone.
 	Beside ring.NodeID
@@ -85,7 +85,7 @@ type Condition struct {
 	IfNotVersions []uint64 // the key is absent, or at none of these
 	// AbsentSince means that the key is absent, and has not existed since the read that returned this Absence. The
 	// condition can also fail for a key that has stayed absent: after a change of the partition's primary, or
-	// occasionally after the deletion of another key. It needs cluster level 6.
+	// occasionally after the deletion of another key.
 	AbsentSince Absence
 	// Guards come from reads of the key's partition: the keys of each have stayed absent. See Guarded.
 	Guards []Guard
@@ -131,7 +131,7 @@ func IfVersion(v uint64) Option {
 }
 
 // IfUnchanged makes a mutation conditional on the state that an OpGet of Atomic has returned. The key must have the same
-// version, or must have stayed absent. Below cluster level 6, it is enough that an absent key is absent again.
+// version, or must have stayed absent.
 func IfUnchanged(read *OpResult) Option {
 	if read.Absence != 0 {
 		return If(Condition{AbsentSince: read.Absence})
@@ -150,11 +150,10 @@ func TTL(d time.Duration) Option { return func(o *options) { o.ttl = d } }
 func NoDefaultTTL() Option { return func(o *options) { o.noDefaultTTL = true } }
 
 // Renewal declares that an OpPut of Atomic changes only the TTL, so that watches with SkipRenewals leave it out. The
-// nodes do not compare the values: put the one that you have read, with IfVersion. Below cluster level 13, and outside
-// Atomic, it has no effect.
+// nodes do not compare the values: put the one that you have read, with IfVersion. Outside Atomic, it has no effect.
 func Renewal() Option { return func(o *options) { o.renewal = true } }
 
-// TTLIfNew is TTL for a key that Incr creates. It needs cluster level 4.
+// TTLIfNew is TTL for a key that Incr creates.
 func TTLIfNew(d time.Duration) Option { return func(o *options) { o.ttlIfNew = d } }
 
 // IdempotencyKey is Once with a hash from the caller. It is for callers that know better than the client which calls

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/kringdb/kring/internal/admission"
@@ -15,28 +14,13 @@ import (
 
 // Limits of Atomic.
 const (
-	MaxAtomicOps = 10000 // lower below cluster level 7: see MaxAtomicOpsAt
+	MaxAtomicOps = 10000
 	// MaxAtomicBytes bounds the keys, values, attributes and conditions of all operations, with 32 more bytes for each
 	// operation. It also bounds the values that a transaction reads.
 	MaxAtomicBytes = 16 << 20
 )
 
-const (
-	maxOpsOfOneTag  = 128  // the limit below ring.AnyKeysLevel
-	maxOpsAtLevel6  = 1024 // the limit below ring.LargeTransactionLevel
-	opOverheadBytes = 32   // at least what the log adds to each operation
-)
-
-// MaxAtomicOpsAt returns the largest number of operations of a transaction at a cluster level.
-func MaxAtomicOpsAt(level uint32) int {
-	switch {
-	case level >= ring.LargeTransactionLevel:
-		return MaxAtomicOps
-	case level >= ring.AnyKeysLevel:
-		return maxOpsAtLevel6
-	}
-	return maxOpsOfOneTag
-}
+const opOverheadBytes = 32 // at least what the log adds to each operation
 
 // Atomic runs all ops or none of them. Together with all other calls for keys, transactions are strictly serializable: no
 // other client sees a state in between. The keys must be different.
@@ -50,9 +34,8 @@ func MaxAtomicOpsAt(level uint32) int {
 // where a condition does not hold, and the current version of keys that have a condition. Both cover only the keys of one
 // partition. Keys of other partitions have version 0 and no Err.
 //
-// If all keys share a hash tag, such as {order-7}state and {order-7}total, a transaction costs as much as a Put. It needs
-// cluster level 2. Other transactions need cluster level 6, and fail with kverr.DifferentTags below it. They take about
-// three times as long as a Put, and return no new versions: read the keys again, or use Update.
+// If all keys share a hash tag, such as {order-7}state and {order-7}total, a transaction costs as much as a Put. Other
+// transactions take about three times as long, and return no new versions: read the keys again, or use Update.
 //
 // Once applies to the whole transaction. A repeat must have the same first key.
 func (c *Client) Atomic(ctx context.Context, ops []Op, opts ...Option) ([]OpResult, error) {
@@ -66,9 +49,6 @@ func (c *Client) atomic(ctx context.Context, ops []Op, opts []Option, retries bo
 		return nil, err
 	}
 	other := keyWithOtherTag(ops)
-	if err := c.checkLevelFor(&q, other); err != nil {
-		return nil, err
-	}
 	q.applyOptions(opts)
 	if q.condition != nil || q.wantExisted {
 		return nil, kverr.New(kverr.BadRequest, "conditions belong to the single operations of a transaction")
@@ -103,7 +83,7 @@ func (c *Client) transact(ctx context.Context, q *call) ([]OpResult, error) {
 	if q.returnsValues() && !admission.ChargeBytes(ctx, bytesOfValues(resp)) {
 		return nil, errNoMemory
 	}
-	return q.results(resp, c.HasLevel(ring.AnyKeysLevel)), err
+	return q.results(resp), err
 }
 
 // keyWithOtherTag returns a key whose hash tag differs from that of the first key; nil if there is none.
@@ -115,29 +95,6 @@ func keyWithOtherTag(ops []Op) []byte {
 		}
 	}
 	return nil
-}
-
-// checkLevelFor returns an error if the cluster level is too low for a transaction. other is the result of keyWithOtherTag.
-func (c *Client) checkLevelFor(q *call, other []byte) error {
-	const raise = "once all members run this release, run 'kring level raise'"
-	switch {
-	case q.guarded:
-		return c.requireLevel(ring.GuardLevel, "guarded transactions")
-	case len(q.parts) > maxOpsAtLevel6 && !c.HasLevel(ring.LargeTransactionLevel):
-		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: more than %d need cluster level %d: %s",
-			len(q.parts), maxOpsAtLevel6, ring.LargeTransactionLevel, raise)
-	case c.HasLevel(ring.AnyKeysLevel):
-		return nil
-	case other != nil:
-		return kverr.Newf(kverr.DifferentTags, "the keys %.100q and %.100q have no hash tag in common, as {order-7}state and {order-7}total "+
-			"have. Such transactions need cluster level %d: %s", q.key, other, ring.AnyKeysLevel, raise)
-	case len(q.parts) > maxOpsOfOneTag:
-		return kverr.Newf(kverr.BadRequest, "a transaction of %d operations: more than %d need cluster level %d: %s",
-			len(q.parts), maxOpsOfOneTag, ring.AnyKeysLevel, raise)
-	case slices.ContainsFunc(q.parts, func(p *kringv1.Request_Part) bool { return p.GetCondition().GetAbsentSince() != 0 }):
-		return c.requireLevel(ring.AnyKeysLevel, "conditions with AbsentSince")
-	}
-	return c.requireLevel(ring.TransactionLevel, "transactions")
 }
 
 // failedConditionMessage says that the condition on a key does not hold.
@@ -230,9 +187,8 @@ func encodeOp(op *Op) (*kringv1.Request_Part, error) {
 	return part, nil
 }
 
-// results returns the result of each part. The response has states only if nothing was logged. absences is false if the
-// cluster level does not allow their use.
-func (q *call) results(resp *kringv1.Response, absences bool) []OpResult {
+// results returns the result of each part. The response has states only if nothing was logged.
+func (q *call) results(resp *kringv1.Response) []OpResult {
 	out := make([]OpResult, len(q.parts))
 	states := resp.GetStates()
 	for i, p := range q.parts {
@@ -244,9 +200,7 @@ func (q *call) results(resp *kringv1.Response, absences bool) []OpResult {
 		s := states[0]
 		states = states[1:]
 		r.Version = s.GetVersion()
-		if absences {
-			r.Absence, r.Guard = Absence(s.GetAbsence()), Guard(s.GetGuard())
-		}
+		r.Absence, r.Guard = Absence(s.GetAbsence()), Guard(s.GetGuard())
 		switch {
 		case s.GetFailed():
 			r.Err = &kverr.Error{Code: kverr.PreconditionFailed, Version: s.GetVersion()}

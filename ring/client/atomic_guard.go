@@ -3,7 +3,7 @@ package client
 // Guard stands for the keys of one partition that a read has found absent. The zero value is no guard.
 type Guard uint64
 
-// Guarded lets a transaction depend on very many absent keys. It needs cluster level 8, and the right to write the keys.
+// Guarded lets a transaction depend on very many absent keys. It needs the right to write the keys.
 //
 // With this option, an Atomic of OpGet whose keys are in one partition returns a Guard for its absent keys, in place of an
 // Absence. A later transaction needs no check for each of them. It names the guard in the Condition of any one key of that

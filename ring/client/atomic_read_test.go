@@ -14,7 +14,7 @@ import (
 // readingAll returns a client of one node with 64 partitions, and a get for a key of each of them.
 func readingAll(t *testing.T, cfg Config, h handler) (*Client, []Op) {
 	table := tableOf(1, startNode(t, "n1", h))
-	table.Settings.Level, table.Settings.Partitions = ring.AnyKeysLevel, 64
+	table.Settings.Partitions = 64
 	first := table.Partitions[0]
 	table.Partitions = make([]ring.Partition, 64)
 	for i := range table.Partitions {

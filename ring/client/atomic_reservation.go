@@ -23,7 +23,7 @@ func NewReservation() Reservation { return Reservation(rand.Uint64() | 1) }
 // writes of these keys wait, and so do other reads with Reserve. Plain reads do not wait. Give the same option to the next Atomic, Put or Delete.
 // That call waits for no reservation, and ends its own. If you write nothing, an Atomic of OpCheck ends it.
 //
-// A reservation is no lock: it can end early, and nodes ignore it below cluster level 6 or without the right to write. So the write still needs its
+// A reservation is no lock: it can end early, and nodes ignore it without the right to write. So the write still needs its
 // conditions. Reserve only after a conflict, as Update does.
 func Reserve(r Reservation) Option { return func(o *options) { o.reservation = r } }
 

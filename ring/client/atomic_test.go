@@ -17,7 +17,7 @@ import (
 // gRPC would break the stream for all its requests.
 func TestTransactionsOfAttributesFitIntoFrames(t *testing.T) {
 	attributes := WithAttributes(Attributes{Metadata: map[string]string{"name": strings.Repeat("x", 8<<10)}})
-	ops := make([]Op, maxOpsAtLevel6)
+	ops := make([]Op, 1024)
 	for i := range ops {
 		ops[i] = Op{Key: fmt.Appendf(nil, "key-%d", i), Options: []Option{attributes}}
 	}

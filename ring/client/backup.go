@@ -40,12 +40,8 @@ const (
 	handoverBackoffFactor = 4
 )
 
-// Backups returns the calls for backups and restores. They need cluster level 4.
+// Backups returns the calls for backups and restores.
 func (c *Client) Backups() (Backups, error) {
-	if level := c.Table().Settings.Level; level < ring.BackupLevel {
-		return Backups{}, kverr.Newf(kverr.UpgradeFirst, "backups and restores need cluster level %d, and this cluster has level %d: once "+
-			"all members run this release, run 'kring level raise'", ring.BackupLevel, level)
-	}
 	return Backups{client: c}, nil
 }
 
@@ -77,11 +73,6 @@ func (b Backups) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (re
 
 // Positions returns the position of every partition. For exact ones, all primaries hold writes for one round trip.
 func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequest) (resp *kringv1.BackupPositions, err error) {
-	if req.GetStream() {
-		if err := b.checkContinuousLevel(); err != nil {
-			return nil, err
-		}
-	}
 	var limit time.Duration
 	err = b.retry(ctx, func(t *ring.Table) (failure *kverr.Error) {
 		// No write waits for a node that is known not to answer.
@@ -117,10 +108,9 @@ func txnPauseDuration(limit time.Duration) time.Duration {
 // takeCut makes one attempt to get exact positions. The primaries hold writes for at most limit.
 func (b Backups) takeCut(ctx context.Context, t *ring.Table, limit time.Duration, continuous bool) (*kringv1.BackupPositions, *kverr.Error) {
 	hold := &kringv1.HoldWritesRequest{Hold: rand.Uint64() | 1, Millis: uint32(limit.Milliseconds())}
-	var refused *kverr.Error
-	if t.Settings.Level >= ring.AnyKeysLevel {
-		refused = b.holdWrites(ctx, t, &kringv1.HoldWritesRequest{Hold: hold.Hold, Millis: uint32(txnPauseDuration(limit).Milliseconds()), Decisions: true})
-	}
+	refused := b.holdWrites(ctx, t, &kringv1.HoldWritesRequest{
+		Hold: hold.Hold, Millis: uint32(txnPauseDuration(limit).Milliseconds()), Decisions: true,
+	})
 	if refused == nil {
 		refused = b.holdWrites(ctx, t, hold)
 	}

@@ -25,35 +25,18 @@ const (
 
 // ChangeFence changes who may write. In a secure cluster, it needs an administrator.
 func (b Backups) ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
-	if err := b.checkFenceLevel(); err != nil {
-		return nil, err
-	}
 	return callWithFailover(ctx, b.client.coordinators, coordinatorAPI.ChangeFence, req, nil)
 }
 
 // NoteStandby stores the progress of a standby, and returns the fence.
 func (b Backups) NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
-	if err := b.checkFenceLevel(); err != nil {
-		return nil, err
-	}
 	return callWithFailover(ctx, b.client.coordinators, coordinatorAPI.NoteStandby, req, nil)
-}
-
-func (b Backups) checkFenceLevel() error {
-	if level := b.client.Table().Settings.Level; level < ring.FenceLevel {
-		return kverr.Newf(kverr.UpgradeFirst, "read-only clusters and standbys need cluster level %d, and this cluster has level %d: once all "+
-			"members run this release, run 'kring level raise'", ring.FenceLevel, level)
-	}
-	return nil
 }
 
 // AwaitFence returns when all nodes that are up obey a fence, or a later one. If it is closed, no earlier write can commit then.
 // For that, each partition must answer with its lease, in an epoch that is not older than the fence. That rules out a primary
 // that is cut off.
 func (b Backups) AwaitFence(ctx context.Context, req *kringv1.AwaitFenceRequest) (resp *kringv1.AwaitFenceResponse, err error) {
-	if err := b.checkFenceLevel(); err != nil {
-		return nil, err
-	}
 	err = b.retry(ctx, func(t *ring.Table) (failure *kverr.Error) {
 		if t.Settings.Fence.Number < req.GetNumber() {
 			return kverr.New(kverr.Unavailable, "this gateway does not know the fence yet")
@@ -170,7 +153,7 @@ func (b Backups) awaitFenceOnNode(ctx context.Context, m *ring.Member, req *krin
 // ApplyChanges writes and deletes stored keys in a standby. The changes of a partition are one transaction if they fit. It ignores
 // the rate limit of moves, because a standby must keep up with its source. After an error, some writes may still be in flight.
 func (b Backups) ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequest) (*kringv1.ApplyChangesResponse, error) {
-	if err := cmp.Or(b.checkFenceLevel(), b.checkCluster(req.GetClusterId())); err != nil {
+	if err := b.checkCluster(req.GetClusterId()); err != nil {
 		return nil, err
 	}
 	if req.GetFence() == 0 {

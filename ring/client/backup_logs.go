@@ -20,7 +20,7 @@ const (
 // ReadLogs reads log entries of many partitions, with one call to each primary. If a primary's log does not reach back, it
 // asks the other in-sync replicas: after a move, the log of the new replica begins at its snapshot.
 func (b Backups) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error) {
-	if err := cmp.Or(b.checkContinuousLevel(), b.checkCluster(req.GetClusterId())); err != nil {
+	if err := b.checkCluster(req.GetClusterId()); err != nil {
 		return nil, err
 	}
 	ranges := make(map[uint32]*kringv1.LogRange)
@@ -45,14 +45,6 @@ func (b Backups) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*k
 		return nil, err
 	}
 	return &kringv1.LogPages{Pages: read.pages}, nil
-}
-
-func (b Backups) checkContinuousLevel() error {
-	if level := b.client.Table().Settings.Level; level < ring.StreamLevel {
-		return kverr.Newf(kverr.UpgradeFirst, "a continuous backup needs cluster level %d, and this cluster has level %d: once all members "+
-			"run this release, run 'kring level raise'", ring.StreamLevel, level)
-	}
-	return nil
 }
 
 // logReadAttempt is one attempt of ReadLogs.

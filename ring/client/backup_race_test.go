@@ -57,7 +57,7 @@ func backupsOf(t *testing.T, nodes ...*cutNode) (Backups, *ring.Table) {
 		members = append(members, &fakeNode{id: ring.NodeID(fmt.Sprint("n", i)), address: l.Addr().String()})
 	}
 	table := tableOf(1, members...)
-	table.Settings.Level, table.Settings.Fence = ring.NewestLevel, ring.Fence{Number: 5, Mode: ring.FenceReadOnly}
+	table.Settings.Fence = ring.Fence{Number: 5, Mode: ring.FenceReadOnly}
 	return Backups{client: open(t, Config{}, startCoordinator(t, table))}, table
 }
 
@@ -113,7 +113,7 @@ func TestRaceStandbyAppliesChangesDuringACut(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	table := tableOf(1, &fakeNode{id: "n0"})
-	table.Settings.Level, table.Settings.Fence = ring.NewestLevel, ring.Fence{Number: 5, Mode: ring.FenceStandby}
+	table.Settings.Fence = ring.Fence{Number: 5, Mode: ring.FenceStandby}
 	seed, c := &fakeCoordinator{address: l.Addr().String(), table: table}, new(standbyCoordinator)
 	server := grpc.NewServer(codec.ServerOptions()...)
 	kringv1.RegisterCoordinatorServiceServer(server, seed)

@@ -105,7 +105,8 @@ func (r *restoreCall) nextParts(indexes []uint32, maxBytes int) (parts []*kringv
 	if r.req.GetDryRun() || !r.req.GetOverwrite() {
 		condition = &kringv1.Condition{IfAbsent: true}
 	}
-	all := make([]kringv1.Request_Part, min(len(indexes), maxOpsOfOneTag))
+	const maxParts = 128
+	all := make([]kringv1.Request_Part, min(len(indexes), maxParts))
 	for i := range all {
 		record, part := r.req.Records[indexes[i]], &all[i]
 		size := record.SizeVT()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -204,4 +205,16 @@ func TestCachedRingConfig(t *testing.T) {
 	w, _ := followMap(t, "", StaticSeeds())
 	await.Until(t, "an empty list of seeds is said to be one", func() bool { return w.Err() != nil })
 	require.Equal(t, kverr.Name(kverr.Unavailable), kverr.Name(kverr.CodeOf(w.Err())), fmt.Sprint(w.Err()))
+}
+
+func TestCachedRingTakesNoMapBelowTheFloor(t *testing.T) {
+	low, raised := tableOf(5, fakeMembers...), tableOf(6, fakeMembers...)
+	low.Settings.Level, raised.Settings.Level = clusterlevel.Floor-1, clusterlevel.Floor
+	co := startCoordinator(t, low)
+	w, tables := followMap(t, "test", StaticSeeds(co.address))
+	await.Until(t, "it says so", func() bool { return kverr.CodeOf(w.Err()) == kverr.UpgradeFirst })
+	require.ErrorContains(t, w.Err(), clusterlevel.UpgradeAdvice)
+	require.Nil(t, w.Table())
+	co.set(raised)
+	require.Equal(t, raised, <-tables)
 }

@@ -78,11 +78,6 @@ func (c *Client) do(ctx context.Context, q *call) (_ *kringv1.Response, err erro
 		began := c.reporter.begin(ctx)
 		defer func() { c.reporter.end(ctx, began, err) }()
 	}
-	if q.condition.GetAbsentSince() != 0 {
-		if err := c.requireLevel(ring.AnyKeysLevel, "conditions with AbsentSince"); err != nil {
-			return nil, err
-		}
-	}
 	if ctx.Err() != nil {
 		return nil, inorder.Refusal(ctx, contextError(ctx))
 	}

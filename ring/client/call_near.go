@@ -22,14 +22,13 @@ type ZoneReads struct {
 	Expired uint64 // the key has expired, which only the primary may say
 	Failed  uint64 // the follower has returned an error, or no data for 100 ms
 	Avoided uint64 // the follower has recently failed, or was slower than the primaries
-	Level   uint64 // the cluster level is below 9
 }
 
 // ByOutcome returns the counts under the names that metrics and the REST API use, such as "no_lease".
 func (z ZoneReads) ByOutcome() map[string]uint64 {
 	return map[string]uint64{
 		"follower": z.Follower, "primary": z.Primary, "no_copy": z.NoCopy, "no_lease": z.NoLease, "written": z.Written,
-		"expired": z.Expired, "failed": z.Failed, "avoided": z.Avoided, "level": z.Level,
+		"expired": z.Expired, "failed": z.Failed, "avoided": z.Avoided,
 	}
 }
 
@@ -37,7 +36,7 @@ func zoneReadsOf(c *near.Chooser) ZoneReads {
 	return ZoneReads{
 		Follower: c.OutcomeCount(near.Follower), Primary: c.OutcomeCount(near.Primary), NoCopy: c.OutcomeCount(near.NoCopy),
 		NoLease: c.OutcomeCount(near.NoLease), Written: c.OutcomeCount(near.Written), Expired: c.OutcomeCount(near.Expired),
-		Failed: c.OutcomeCount(near.Failed), Avoided: c.OutcomeCount(near.Avoided), Level: c.OutcomeCount(near.Level),
+		Failed: c.OutcomeCount(near.Failed), Avoided: c.OutcomeCount(near.Avoided),
 	}
 }
 

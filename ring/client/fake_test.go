@@ -333,8 +333,10 @@ func (c *fakeCoordinator) Heartbeat(context.Context, *kringv1.HeartbeatRequest) 
 func tableOf(version uint64, nodes ...*fakeNode) *ring.Table {
 	const partitions = 16
 	t := &ring.Table{
-		Version:  version,
-		Settings: ring.Settings{ClusterID: "test", Partitions: partitions, Replicas: 1, MinInSync: 1},
+		Version: version,
+		Settings: ring.Settings{
+			ClusterID: "test", Partitions: partitions, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel,
+		},
 	}
 	for _, n := range nodes {
 		t.Members = append(t.Members, ring.Member{

@@ -8,8 +8,6 @@ import (
 
 	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 )
 
 // Get returns key's value, or kverr.NotFound if there is none. The caller owns the returned memory.
@@ -42,39 +40,18 @@ func (c *Client) Delete(ctx context.Context, key []byte, opts ...Option) (Result
 func (c *Client) Incr(ctx context.Context, key []byte, delta int64, opts ...Option) (int64, Result, error) {
 	q := call{op: kringv1.Op_OP_INCREMENT, key: key, increment: delta, isMutation: true}
 	q.applyOptions(opts)
-	if q.ttl > 0 {
-		if err := c.requireLevel(ring.TouchLevel, "counters with a TTL"); err != nil {
-			return 0, Result{}, err
-		}
-	}
 	resp, err := c.do(ctx, &q)
 	return resp.GetNumber(), q.result(resp), err
 }
 
 // Touch makes key expire after ttl, counted from now. With a ttl of 0, the key never expires. The value and the other
 // attributes stay. The key gets a new version, as after a Put. If key is absent, Touch fails with kverr.NotFound, whatever
-// the condition is. Its other errors are those of Put. Touch needs cluster level 4.
+// the condition is. Its other errors are those of Put.
 func (c *Client) Touch(ctx context.Context, key []byte, ttl time.Duration, opts ...Option) (Result, error) {
-	if err := c.requireLevel(ring.TouchLevel, "changes of a TTL"); err != nil {
-		return Result{}, err
-	}
 	q := call{op: kringv1.Op_OP_TOUCH, key: key, ttl: ttl, isMutation: true}
 	q.applyOptions(opts)
 	resp, err := c.do(ctx, &q)
 	return q.result(resp), err
-}
-
-// HasLevel reports whether the cluster has at least this cluster level, such as ring.AnyKeysLevel. It sends no request.
-// The level never falls.
-func (c *Client) HasLevel(level uint32) bool { return c.cachedRing.Table().Settings.Level >= level }
-
-// requireLevel returns an error if the cluster level is too low for some calls. calls names them, in the plural.
-func (c *Client) requireLevel(needed uint32, calls string) error {
-	if level := c.cachedRing.Table().Settings.Level; level < needed {
-		return kverr.Newf(kverr.UpgradeFirst, "%s need cluster level %d, and this cluster has level %d: once all members "+
-			"run this release, run 'kring level raise'", calls, needed, level)
-	}
-	return nil
 }
 
 func (c *Client) read(ctx context.Context, op kringv1.Op, key []byte, opts []Option) (Value, error) {

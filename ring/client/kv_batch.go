@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/inorder"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -37,7 +36,7 @@ type OpResult struct {
 	Value        // OpGet sets all of it; the others set only Value.Result
 	Number int64 // the sum of OpIncr, or the number of keys that OpDeletePrefix has deleted
 	Err    error
-	// Absence is set if an OpGet of Atomic finds no value, from cluster level 6 on. See IfUnchanged.
+	// Absence is set if an OpGet of Atomic finds no value. See IfUnchanged.
 	Absence Absence
 	// Guard replaces Absence with the option Guarded.
 	Guard Guard
@@ -51,7 +50,7 @@ var batchLimit = inorder.Limit{Tasks: 1024, Bytes: 8 << 20}
 //
 // If all its writes have Once, a batch can be repeated until no error is retryable, and ends as if it had run once.
 // For that, a write with Once is held back after a failed one of its key, unless that was invalid or refused by the
-// key's state. From cluster level 15 on, the cluster remembers such a refusal.
+// key's state. The cluster remembers such a refusal.
 func (c *Client) Batch(ctx context.Context, ops []Op) []OpResult {
 	results := make([]OpResult, 0, len(ops))
 	var failures inorder.Failures
@@ -126,10 +125,10 @@ var errDeferred = kverr.New(kverr.Conflict, "the write must wait for the previou
 func (c *Client) writeInBatch(ctx context.Context, q *call, w *waiter, write *inorder.Write) (*kringv1.Response, error) {
 	// Larger values may take different streams, and would overtake each other. A touch logs a value of any size.
 	small := w.bytes < c.pool.limits.mediumValue() && q.op != kringv1.Op_OP_TOUCH
-	if q.condition == nil && small && c.HasLevel(clusterlevel.Pipelines) {
+	if q.condition == nil && small {
 		w.pipelined = write
 	}
-	w.request.KeepRefusal = q.idempotencyKey != "" && c.HasLevel(clusterlevel.Refusals)
+	w.request.KeepRefusal = q.idempotencyKey != ""
 	if first := write.InDoubt; first != nil {
 		w.requestID, w.request.KnownCommitted = first.Request, first.KnownCommitted
 		q.attemptNumber, q.attempts, q.inDoubt = 1, 1, true

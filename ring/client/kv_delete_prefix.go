@@ -17,7 +17,6 @@ import (
 const prefixDeleteBatchSize = 256
 
 // DeletePrefix deletes the keys that begin with prefix, and returns their number. The prefix must not be empty.
-// DeletePrefix needs cluster level 4.
 //
 // It first records the commit point of each partition. Values that are written after that point survive. The deletion
 // is not atomic: other clients see the keys disappear one by one. After an error, at least the returned number of keys
@@ -31,9 +30,6 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix []byte, progress func(
 		return 0, kverr.New(kverr.BadRequest, "the prefix is empty and would select every key: give at least one byte")
 	case len(prefix) > ring.MaxKeyBytes:
 		return 0, kverr.Newf(kverr.KeyTooLong, "the prefix has %d bytes: give at most %d", len(prefix), ring.MaxKeyBytes)
-	}
-	if err := c.requireLevel(ring.TouchLevel, "deletions of a prefix"); err != nil {
-		return 0, err
 	}
 	d := prefixDeletion{client: c, scan: newScan(c, &Range{Prefix: prefix})}
 	defer d.scan.attachMemoryBudget(ctx)()

@@ -35,11 +35,11 @@ type Range struct {
 	// Frozen names a state of one partition, so that several calls of Scan read the same moment; 0: none. Choose a random number.
 	// Prefix must have a whole hash tag. Without Keys, Scan freezes the present state and lists nothing. With up to 8,192 Keys, it lists
 	// those from that state. It fails with ErrPreconditionFailed if the state has ended: after a pause of 15 s, or a change of the
-	// primary. It needs cluster level 8.
+	// primary.
 	Frozen uint64
 	Keys   [][]byte
 	// Separator lists one level of a tree. Keys that contain it after Prefix are replaced by their folders: see
-	// Item.Folder. Limit and CountKeys count both keys and folders. It needs cluster level 12. Watches refuse it.
+	// Item.Folder. Limit and CountKeys count both keys and folders. Watches refuse it.
 	Separator []byte
 }
 
@@ -71,10 +71,6 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 		}
 		s := newScan(c, &r)
 		if r.Frozen != 0 {
-			if err := c.requireLevel(ring.FrozenLevel, "frozen states"); err != nil {
-				yield(Item{}, err)
-				return
-			}
 			s.frozenID, s.frozenKeys, s.reverse = r.Frozen, r.Keys, false
 		} else {
 			defer s.attachMemoryBudget(ctx)()

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -12,13 +11,10 @@ import (
 // A node returns one key for each folder. The scan merges these like other keys, and turns the first into the folder.
 
 func (c *Client) checkSeparator(r *Range) error {
-	switch {
-	case len(r.Separator) == 0:
-		return nil
-	case r.Frozen != 0:
+	if len(r.Separator) > 0 && r.Frozen != 0 {
 		return kverr.New(kverr.BadRequest, "a frozen state has no folders: leave out the separator")
 	}
-	return c.requireLevel(clusterlevel.Folders, "listings with a separator")
+	return nil
 }
 
 // countKeysAndFolders counts keys and folders. It must list them, because several nodes can have the same folder.

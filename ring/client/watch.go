@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/keyfilter"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -63,7 +62,7 @@ type WatchOptions struct {
 	// is absent, the history tells whether the key has existed meanwhile.
 	Absent Absence
 	// SkipRenewals leaves out the puts of Touch and Renewal, which change only the TTL and the version. The present
-	// state may still include some before ChangeSynced. It needs cluster level 12.
+	// state may still include some before ChangeSynced.
 	SkipRenewals bool
 }
 
@@ -111,8 +110,8 @@ func (c *Client) Watch(ctx context.Context, r Range, o WatchOptions) iter.Seq2[C
 // turn, batches may be empty. When ctx ends, a last batch has the exact position.
 func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter.Seq2[[]*Change, error] {
 	return func(yield func([]*Change, error) bool) {
-		if err := c.checkWatch(&r, o); err != nil {
-			yield(nil, err)
+		if len(r.Separator) > 0 {
+			yield(nil, kverr.New(kverr.BadRequest, "a watch has no folders: leave out the separator"))
 			return
 		}
 		if len(r.Prefix) > ring.MaxKeyBytes {
@@ -128,16 +127,6 @@ func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter
 			yield(nil, err)
 		}
 	}
-}
-
-func (c *Client) checkWatch(r *Range, o WatchOptions) error {
-	switch {
-	case len(r.Separator) > 0:
-		return kverr.New(kverr.BadRequest, "a watch has no folders: leave out the separator")
-	case o.SkipRenewals:
-		return c.requireLevel(clusterlevel.Renewals, "watches without renewals")
-	}
-	return c.requireLevel(ring.WatchLevel, "watches")
 }
 
 func newWatch(r Range, partitions int) *watch {

@@ -24,7 +24,7 @@ func (w *world) interruptOperations() {
 		s.GroupSize = 3
 	}
 	if w.seed%3 == 0 {
-		s.Level = pick[uint32](w, 9, clusterlevel.Intents-1)
+		s.Level = clusterlevel.Floor
 	}
 	c := w.newCluster("", s)
 	kept := c.newLedger()
@@ -95,7 +95,6 @@ type accountant struct {
 	gone     map[heldCopy]bool // copies that a partition has given up after they were in sync
 	arriving map[heldCopy]bool // new copies that have not been in sync yet
 	records  map[uint64]*operationRecord
-	hasLevel bool   // the cluster had clusterlevel.Intents at the last audit
 	version  uint64 // of the partition map
 	compared int
 }
@@ -104,7 +103,7 @@ type accountant struct {
 type operationRecord struct {
 	copies  map[heldCopy]bool // the new copies that were joining
 	percent int
-	closed  bool // it has ended, or has begun below clusterlevel.Intents
+	closed  bool // it has ended
 }
 
 // audit reads the operations first. So the nodes have all copies that the figures count, and perhaps a few more.
@@ -118,7 +117,7 @@ func (a *accountant) audit() {
 	for i := range operations.Operations {
 		op := &operations.Operations[i]
 		if a.records[op.ID] == nil {
-			a.records[op.ID] = &operationRecord{copies: map[heldCopy]bool{}, closed: !a.hasLevel}
+			a.records[op.ID] = &operationRecord{copies: map[heldCopy]bool{}}
 		}
 		record := a.records[op.ID]
 		for held := range a.arriving {
@@ -138,8 +137,6 @@ func (a *accountant) audit() {
 			delete(a.arriving, held)
 		}
 	}
-	status, err := ask(a.world, a.rest.Cluster)
-	a.hasLevel = err == nil && status.Level != nil && status.Level.Level >= clusterlevel.Intents
 }
 
 // readMap records the copies that have entered or left the partition map.

@@ -15,7 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/ring/access"
 )
 
@@ -60,7 +60,7 @@ func (w *world) randomShape() shape {
 		s.GroupSize = 3
 	}
 	if w.seed%4 == 2 {
-		s.Level = ring.NewestLevel - 1
+		s.Level = clusterlevel.Floor
 	}
 	return s
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/ring"
 )
 
 // ContinuousCluster is what a continuous backup needs of a cluster. rest.BackupClient implements it.
@@ -64,15 +63,14 @@ func isPermanent(err error) bool {
 // cuts takes the cuts, cursor reads their logs, and outbox writes the segments.
 type continuousRun struct {
 	ContinuousOptions
-	cluster         ContinuousCluster
-	target          target.Target
-	clusterID       string
-	targetIdentity  *kringv1.StreamTarget
-	claim           *claim
-	warnUnmonitored func()
-	forceSegment    atomic.Bool // the next cut needs a segment
-	isStandby       atomic.Bool // the cluster is a standby, so an unchanged state is no current one
-	tokens          tokenWatch
+	cluster        ContinuousCluster
+	target         target.Target
+	clusterID      string
+	targetIdentity *kringv1.StreamTarget
+	claim          *claim
+	forceSegment   atomic.Bool // the next cut needs a segment
+	isStandby      atomic.Bool // the cluster is a standby, so an unchanged state is no current one
+	tokens         tokenWatch
 
 	cuts                   cutQueue
 	cursorMu               sync.Mutex // guards cursor; also held during a request
@@ -131,10 +129,6 @@ func claimContinuous(ctx context.Context, c ContinuousCluster, t target.Target, 
 		return nil, err
 	}
 	s := &continuousRun{ContinuousOptions: o, cluster: c, target: t, clusterID: at.GetClusterId(), wakeReader: make(chan struct{}, 1), wakeWriter: make(chan struct{}, 1)}
-	s.warnUnmonitored = sync.OnceFunc(func() {
-		s.Notify(fmt.Sprintf("warning: below cluster level %d, this continuous backup hides that another one has stopped. Once all members run this "+
-			"release, run 'kring level raise'", ring.StreamTargetLevel))
-	})
 	if _, err := c.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.clusterID}); err != nil { // the cluster may not serve continuous backups
 		return nil, err
 	}
@@ -303,7 +297,7 @@ func (r *continuousRun) stop(ctx context.Context) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, cutInterval)
 	defer cancel()
-	if _, err := r.reportProgress(limited, last.GetUnixMillis(), r.outbox.savedFence()); err != nil {
+	if err := r.reportProgress(limited, last.GetUnixMillis(), r.outbox.savedFence()); err != nil {
 		r.Notify(fmt.Sprintf("kring status does not show the last moment: %v", err))
 	}
 	r.Notify(fmt.Sprintf("the continuous backup has ended, and %s has all writes up to %s", r.target, archive.FormatMoment(archive.TimeFromMillis(last.GetUnixMillis()))))

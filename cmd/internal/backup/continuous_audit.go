@@ -134,20 +134,18 @@ func (r *continuousRun) reportLoop(ctx context.Context) error {
 		if !r.periodIntact() || archive.TimeFromMillis(saved).Sub(archive.TimeFromMillis(reported)).Abs() < reportInterval && fence == reportedFence {
 			continue
 		}
-		notes, err := r.reportProgress(ctx, saved, fence)
-		switch {
-		case err != nil && !failed && ctx.Err() == nil:
+		err := r.reportProgress(ctx, saved, fence)
+		if err != nil && !failed && ctx.Err() == nil {
 			r.Notify(fmt.Sprintf("the continuous backup still runs, but kring status and the metrics do not show that: %v", err))
-		case err == nil && len(notes.GetStreams()) == 0:
-			r.warnUnmonitored()
 		}
 		reported, reportedFence, failed = saved, fence, err != nil
 	}
 	return context.Cause(ctx)
 }
 
-func (r *continuousRun) reportProgress(ctx context.Context, saved int64, fence uint64) (*kringv1.BackupNotes, error) {
-	return archive.LazyUpdateNotes(ctx, r.cluster, &kringv1.NoteBackupRequest{
+func (r *continuousRun) reportProgress(ctx context.Context, saved int64, fence uint64) error {
+	_, err := archive.LazyUpdateNotes(ctx, r.cluster, &kringv1.NoteBackupRequest{
 		StreamUnixMillis: saved, StreamTarget: r.targetIdentity, ReadOnlyFence: fence, NewestLevel: ring.NewestLevel,
 	})()
+	return err
 }

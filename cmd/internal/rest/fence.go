@@ -2,13 +2,10 @@ package rest
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/progress"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/ring"
 )
 
 // ChangeFence changes who may write, if the fence still has the request's number.
@@ -20,12 +17,7 @@ func (b *BackupClient) ChangeFence(ctx context.Context, req *kringv1.ChangeFence
 // ReportStandby stores the progress of a standby, and returns the fence.
 func (b *BackupClient) ReportStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
 	resp := new(kringv1.FenceState)
-	err := b.post(ctx, api.RestoreProgressPath, req, resp)
-	if errors.Is(err, ErrOlderGateway) {
-		err = fmt.Errorf("read-only clusters and standbys need cluster level %d, and the gateway runs an older release: upgrade all members, "+
-			"and then run 'kring level raise'", ring.FenceLevel)
-	}
-	return resp, err
+	return resp, b.post(ctx, api.RestoreProgressPath, req, resp)
 }
 
 // AwaitFence returns when the nodes obey a fence, and all earlier writes have ended. It names the nodes that are down.

@@ -68,7 +68,7 @@ func (a *applier) applySegments(ctx context.Context) (problem, _ error) {
 		return nil, err
 	}
 	// The standby has begun below clusterlevel.StandbyRecord.
-	if a.verified.recordSupported && slices.Contains(a.verified.committedRounds, 0) {
+	if slices.Contains(a.verified.committedRounds, 0) {
 		if err := a.saveProgress(ctx, func(*progress) {}); err != nil {
 			return nil, err
 		}
@@ -165,7 +165,7 @@ func (a *applier) writeAndStamp(ctx context.Context, records []*record, moment i
 	}
 	lanes := make([][]*record, a.Parallel)
 	for id, own := range byPartition {
-		if a.verified.recordSupported && (all || len(own) > 0) {
+		if all || len(own) > 0 {
 			own = append(own, a.stampWrites(id, p.GetRound(), stamp)...)
 		}
 		lanes[id%len(lanes)] = append(lanes[id%len(lanes)], own...)

@@ -30,7 +30,6 @@ type verifiedState struct {
 	checkedAt       time.Time             // when the applier read the keys; zero: this state no longer holds
 	writeFailed     atomic.Bool           // a write has failed since then
 	recoveries      uint64                // the count in FenceState before the reading
-	recordSupported bool                  // the cluster level allows a record
 	minLoadMoment   int64                 // see reconciledProgress
 	tokensMillis    int64                 // see StandbyRecord
 	loadedBackup    readback.LoadedBackup // see StandbyRecord
@@ -58,9 +57,7 @@ func (a *applier) verifyStoredState(ctx context.Context) error {
 	if v.reloadReason != "" && !decided && losesProgress {
 		a.Notify("warning: the standby must load a backup again, because " + v.reloadReason)
 	}
-	if levelSupportsRecord(s) {
-		v.Recoveries = s.GetRecoveries()
-	}
+	v.Recoveries = s.GetRecoveries()
 	a.setProgress(v.progress)
 	if decided { // clients may have written, so the keys are no proven state of the source
 		return errPromotionRecorded
@@ -69,7 +66,8 @@ func (a *applier) verifyStoredState(ctx context.Context) error {
 		return err
 	}
 	a.verified = &verifiedState{
-		checkedAt: time.Now(), recoveries: s.GetRecoveries(), recordSupported: levelSupportsRecord(s), minLoadMoment: v.minLoadMoment, stampRounds: e.stampRounds, committedRounds: make([]uint64, a.partitions),
+		checkedAt: time.Now(), recoveries: s.GetRecoveries(), minLoadMoment: v.minLoadMoment,
+		stampRounds: e.stampRounds, committedRounds: make([]uint64, a.partitions),
 		tokensMillis: min(e.record.GetTokensUnixMillis(), s.GetTokensUnixMillis()),
 	}
 	if millis := e.record.GetLoadedUnixMillis(); millis != 0 {
@@ -90,7 +88,7 @@ func (a *applier) readStoredState(ctx context.Context) (*storedState, *kringv1.F
 	}
 	s := a.lastFenceState()
 	var keys []*record
-	if err == nil && levelSupportsRecord(s) {
+	if err == nil {
 		keys, err = a.cluster.ReadStandbyRecord(ctx, fence)
 	}
 	if err != nil {
@@ -101,7 +99,7 @@ func (a *applier) readStoredState(ctx context.Context) (*storedState, *kringv1.F
 }
 
 func (v *verifiedState) isValidFor(s *kringv1.FenceState) bool {
-	return !s.GetStandby().GetLost() && s.GetRecoveries() == v.recoveries && levelSupportsRecord(s) == v.recordSupported
+	return !s.GetStandby().GetLost() && s.GetRecoveries() == v.recoveries
 }
 
 // confirmStillVerified returns nil if no write since the last check can have vanished.
@@ -152,9 +150,6 @@ func (a *applier) commitWrites(ctx context.Context, change func(*progress)) erro
 
 // writeRecord gives p the next round, and writes it.
 func (a *applier) writeRecord(ctx context.Context, p *progress, promoted bool) error {
-	if !a.verified.recordSupported {
-		return nil
-	}
 	p.Round++
 	value, err := proto.Marshal(&kringv1.StandbyRecord{
 		Progress: p, Stamps: a.verified.committedRounds, TokensUnixMillis: a.verified.tokensMillis, Promoted: promoted, ClusterId: a.clusterID,

@@ -13,8 +13,6 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
-	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -209,7 +207,8 @@ func TestFutureStandbyIsClosedBeforeTheFirstBackup(t *testing.T) {
 func TestRecordOfAnotherClusterCountsForNothing(t *testing.T) {
 	for name, id := range map[string]string{"named": "source", "of an older release": ""} {
 		t.Run(name, func(t *testing.T) {
-			followingAt(t, clusterlevel.StandbyRecord-1, func(t *testing.T, p *pair) {
+			followingPair(t, func(t *testing.T, p *pair) {
+				p.dropRecord()
 				value, err := proto.Marshal(&kringv1.StandbyRecord{
 					Progress: &progress{Source: "earlier", Round: 70}, Stamps: make([]uint64, 5), Promoted: true, ClusterId: id,
 				})
@@ -217,8 +216,8 @@ func TestRecordOfAnotherClusterCountsForNothing(t *testing.T) {
 				p.locked(func() {
 					p.standby.store(&record{Key: []byte(recordKey), Value: value})
 					p.standby.store(&record{Key: stampKey(stampPrefixes(3)[0], 70), Value: value})
-					require.NoError(t, p.standby.decide(state.RaiseLevelTo(ring.NewestLevel)))
 				})
+				p.standby.startApplier(p.target)
 				p.requireFollows()
 				p.requireFollows()
 				p.requireLoads(1)

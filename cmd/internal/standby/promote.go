@@ -225,7 +225,7 @@ func possibleLossError(p *progress) error {
 func newPromoteResult(s *kringv1.FenceState, earlier bool) *PromoteResult {
 	n := s.GetStandby()
 	p := n.GetProgress()
-	mayLackTokens := p.GetTokensStale() || p.GetApplied() == nil || !levelSupportsRecord(s)
+	mayLackTokens := p.GetTokensStale() || p.GetApplied() == nil
 	result := &PromoteResult{
 		Source: p.GetSource(), Problem: p.GetProblem(), Earlier: earlier, HasTokens: n.GetHasTokens(), Tokens: n.GetTokens(), Clashing: n.GetClashingTokens(),
 		Exact: role.IsAtConsistentCut(n), TokensStale: n.GetHasTokens() && mayLackTokens,

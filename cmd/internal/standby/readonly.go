@@ -120,7 +120,6 @@ func EnableWrites(ctx context.Context, c Cluster) (*ReadOnlyResult, error) {
 
 // expireReadOnlyLease ends the cuts that call the cluster read-only, and waits until their lease is over. A later cut in the target would not
 // do, because a standby may read a replica of the target. It returns the targets whose continuous backups have saved nothing meanwhile.
-// Below clusterlevel.StandbyRecord, it only returns those that have saved such a cut.
 func expireReadOnlyLease(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kringv1.FenceState, behind []string, _ error) {
 	before := map[string]int64{}
 	without, with, err := awaitBackups(ctx, c, 0, func(n *kringv1.StreamNote) bool {
@@ -128,7 +127,7 @@ func expireReadOnlyLease(ctx context.Context, c Cluster, s *kringv1.FenceState) 
 		return n.GetReadOnlyFence() != fenceOf(s).Number
 	})
 	hasNoBackup := len(without)+len(with) == 0 && !s.GetRestored()
-	if err != nil || !levelSupportsRecord(s) || hasNoBackup {
+	if err != nil || hasNoBackup {
 		return s, with, err
 	}
 	if s, err = changeFence(ctx, c, newFenceRequest(s, ring.FenceClosing, 0)); err != nil {

@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/ownkeys"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -24,10 +23,6 @@ import (
 const recordKey = ownkeys.StandbyPrefix + "record"
 
 type progress = kringv1.StandbyProgress
-
-func levelSupportsRecord(s *kringv1.FenceState) bool {
-	return s.GetLevel() >= clusterlevel.StandbyRecord
-}
 
 // stampPrefixes returns the beginning of the stamps' keys for each partition.
 func stampPrefixes(partitions uint32) []string {

@@ -280,9 +280,6 @@ func (p *process) ReportStandby(ctx context.Context, req *kringv1.NoteStandbyReq
 		if req.GetBeginsLoad() && req.GetNumber() == p.fence().Number {
 			p.seen = p.read
 		}
-		if !levelSupportsRecord(p.fenceState()) && (req.GetProgress().GetRound() != 0 || req.GetProgress().GetTokensStale()) {
-			p.failf("a report has fields that the cluster level forbids")
-		}
 		err := p.decide(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteStandby{NoteStandby: req}})
 		return p.fenceState(), err
 	})

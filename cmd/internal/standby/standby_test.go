@@ -405,9 +405,21 @@ func TestMessagesStayBehind(t *testing.T) {
 	})
 }
 
-func TestStandbyContinuesWhenItsLevelRises(t *testing.T) {
-	followingAt(t, ring.FenceLevel, func(t *testing.T, p *pair) {
-		p.locked(func() { require.NoError(t, p.standby.decide(state.RaiseLevelTo(clusterlevel.StandbyRecord))) })
+// dropRecord stops the applier, and leaves the standby as one that has begun below clusterlevel.StandbyRecord.
+func (p *pair) dropRecord() {
+	p.applying.kill()
+	p.locked(func() {
+		for _, r := range p.standby.recordKeys() {
+			p.standby.store(&record{Key: r.Key, Kind: kringv1.BackupRecord_KIND_DELETED})
+		}
+		p.standby.state.Standby.Progress.Round = 0
+	})
+}
+
+func TestStandbyWithoutARecordContinues(t *testing.T) {
+	followingPair(t, func(t *testing.T, p *pair) {
+		p.dropRecord()
+		p.applying = p.standby.startApplier(p.target)
 		settle()
 		p.applying.kill()
 		p.locked(func() { p.standby.replaceCoordinators(nil) })
@@ -420,8 +432,8 @@ func TestStandbyContinuesWhenItsLevelRises(t *testing.T) {
 }
 
 func TestRebuiltStandbyWithoutARecordKeepsItsKeys(t *testing.T) {
-	followingAt(t, ring.FenceLevel, func(t *testing.T, p *pair) {
-		p.applying.kill()
+	followingPair(t, func(t *testing.T, p *pair) {
+		p.dropRecord()
 		keys := p.standby.has()
 		p.locked(func() { p.standby.replaceCoordinators(nil) })
 		p.source.write()
@@ -491,5 +503,13 @@ func FuzzRecord(f *testing.F) {
 		if v := e.reconcile(new(progress), new(kringv1.FenceState)); v.reloadReason != "" {
 			require.Nil(t, v.Applied)
 		}
+	})
+}
+
+func TestApplierRefusesAClusterBelowTheFloor(t *testing.T) {
+	followingPair(t, func(t *testing.T, p *pair) {
+		old := p.newSite("old", 1, clusterlevel.Floor-1)
+		require.ErrorContains(t, old.startApplier(p.target).wait(), "upgrade the cluster")
+		p.locked(func() { require.Zero(t, old.fence()) })
 	})
 }

@@ -121,9 +121,6 @@ func (lease *writeLease) reportProgress(ctx context.Context, checked bool) error
 	defer lease.mu.Unlock()
 	lease.progress.Report++
 	p := proto.CloneOf(lease.progress)
-	if !levelSupportsRecord(lease.state) {
-		p.TokensStale = false
-	}
 	s, err := lease.cluster.ReportStandby(ctx, &kringv1.NoteStandbyRequest{
 		Number: fenceOf(lease.state).Number, Progress: p, BeginsLoad: checked,
 		NewestLevel: ring.NewestLevel,
@@ -138,9 +135,6 @@ func (lease *writeLease) reportProgress(ctx context.Context, checked bool) error
 func (lease *writeLease) sendTokens(ctx context.Context, list *kringv1.AccessList) error {
 	lease.mu.Lock()
 	defer lease.mu.Unlock()
-	if !levelSupportsRecord(lease.state) {
-		list = &kringv1.AccessList{Tokens: list.GetTokens()}
-	}
 	s, err := lease.cluster.ChangeFence(ctx, &kringv1.ChangeFenceRequest{Number: fenceOf(lease.state).Number, Tokens: list})
 	if err != nil {
 		return err

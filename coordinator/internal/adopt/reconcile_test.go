@@ -226,10 +226,10 @@ func TestRoleComesFromTheDisksOfTheNodes(t *testing.T) {
 	} {
 		e := allAnswer()
 		e.BaseTable.Settings.Fence = c.backup
-		e.records["n2"].settings.Fence, e.records["n2"].settings.Level = c.onDisk, ring.FenceLevel
+		e.records["n2"].settings.Fence, e.records["n2"].settings.Level = c.onDisk, ring.NewestLevel
 		found := e.Reconcile().Table.Settings
 		require.Equal(t, c.want, found.Fence)
-		require.EqualValues(t, ring.FenceLevel, found.Level)
+		require.EqualValues(t, ring.NewestLevel, found.Level)
 	}
 }
 

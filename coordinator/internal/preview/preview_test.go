@@ -32,7 +32,7 @@ type world struct {
 func newWorld(t *testing.T, zones []string, change ...func(*kringv1.Member)) *world {
 	w := &world{Scribe: statetest.New(t), t: t, view: plan.View{}}
 	w.Must(statetest.MintCommand(partitions, 3, 2))
-	w.Must(state.RaiseLevelTo(ring.OperationsLevel))
+	w.Must(state.RaiseLevelTo(ring.NewestLevel))
 	for i, zone := range zones {
 		m := statetest.Member(i + 1)
 		m.Zone = zone
@@ -240,7 +240,6 @@ func TestChangesThatLoseTheGainOfGroups(t *testing.T) {
 
 func TestAChoiceThatDissolvesGroupsHasANote(t *testing.T) {
 	w := newWorld(t, []string{"x", "y", "z", "x", "y", "z", "x", "y", "z"})
-	w.Must(state.RaiseLevelTo(ring.NewestLevel))
 	notes := func(nodes ...string) string { return strings.Join(w.try(drain(nodes...)).GetNotes(), "\n") }
 	require.NotContains(t, notes("n1", "n5", "n9"), "group")
 

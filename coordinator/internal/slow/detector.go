@@ -118,9 +118,6 @@ func (d *Detector) Evaluate(in *Input) *kringv1.SidelineCommand {
 			r.healthyDuration += min(passed, time.Second)
 		}
 	}
-	if in.Table.Settings.Level < ring.SidelineLevel {
-		return nil
-	}
 	return d.nextSidelineCommand(in)
 }
 

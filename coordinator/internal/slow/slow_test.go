@@ -34,7 +34,7 @@ func newCluster(t *testing.T, nodes int) *cluster {
 		s.Must(statetest.RegisterCommand("", statetest.Member(i+1)))
 	}
 	s.Must(statetest.FormCommand(t, s.State.Table))
-	s.Must(state.RaiseLevelTo(ring.SidelineLevel))
+	s.Must(state.RaiseLevelTo(ring.NewestLevel))
 	c := &cluster{t: t, scribe: s, status: map[ring.NodeID]Status{}}
 	c.pass(10)
 	return c
@@ -377,15 +377,6 @@ func TestOperatorsDecide(t *testing.T) {
 	require.Empty(t, c.detector.SlowNodes())
 	c.decide(&kringv1.SidelineCommand{Change: &kringv1.SidelineCommand_End{End: "n2"}, ByOperator: true})
 	require.Equal(t, []string{"n2 is no longer sidelined: an operator took it back"}, c.scribe.Said(1))
-}
-
-func TestOlderLevelOnlyReports(t *testing.T) {
-	c := newCluster(t, 3)
-	c.table().Settings.Level--
-	c.change = slowDisk("n3", 100)
-	c.pass(10)
-	require.Empty(t, c.begun)
-	require.Contains(t, c.detector.SlowNodes(), ring.NodeID("n3"))
 }
 
 func TestOverdue(t *testing.T) {

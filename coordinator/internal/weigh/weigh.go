@@ -78,12 +78,9 @@ type Weigher struct{ load, bytes sampleHistory }
 func (w *Weigher) Observe(t *ring.Table, stored *kringv1.Weights, s *Sample, now time.Time) *kringv1.Weights {
 	load := dimension{minDifference: minLoadDifference, nodesPerPartition: 1, nodesOf: func(p *ring.Partition) []ring.Replica { return []ring.Replica{p.Primary} }}
 	bytes := dimension{minDifference: minBytesDifference, nodesPerPartition: int(t.Settings.Replicas), nodesOf: t.Copies, movesData: true}
-	near := s.NearReads
-	if t.Settings.Level < ring.BalanceLevel {
-		near = nil
-	}
 	next := &kringv1.Weights{
-		Load: w.load.observe(t, load, stored.GetLoad(), s.Load, near, now), Bytes: w.bytes.observe(t, bytes, stored.GetBytes(), s.Bytes, nil, now),
+		Load:  w.load.observe(t, load, stored.GetLoad(), s.Load, s.NearReads, now),
+		Bytes: w.bytes.observe(t, bytes, stored.GetBytes(), s.Bytes, nil, now),
 	}
 	if next.GetLoad() == nil && next.GetBytes() == nil {
 		return nil

@@ -107,15 +107,12 @@ func TestNearReadsAreLoadOfTheirNode(t *testing.T) {
 	require.InDelta(t, 300, b.GetNodes()[0].GetLoadShare(), 0.01, "n2 should be no primary, so its reads are not shared")
 	require.InDelta(t, 650, b.GetLoad(), 0.01)
 
-	for level, nodes := range map[uint32][]string{ring.BalanceLevel - 1: nil, ring.BalanceLevel: {"n0", "n2"}} {
-		var w Weigher
-		var next *kringv1.Weights
-		table.Settings.Level = level
-		for range numWindows + 1 {
-			next = w.Observe(table, nil, &sample, time.Unix(1e9, 0))
-		}
-		require.Equal(t, nodes, next.GetLoad().GetNearNodes())
+	var w Weigher
+	var next *kringv1.Weights
+	for range numWindows + 1 {
+		next = w.Observe(table, nil, &sample, time.Unix(1e9, 0))
 	}
+	require.Equal(t, []string{"n0", "n2"}, next.GetLoad().GetNearNodes())
 	events := Explain(&kringv1.Weights{Load: &kringv1.Skew{Partitions: []uint32{9, 8, 7, 6}}}, b, &sample)
 	require.Len(t, events, 1)
 	require.Regexp(t, `^n0 has 1.3\d times its share of the requests, and 7\d% of them are near reads; hottest partitions: 9 8 7$`, events[0].GetText())

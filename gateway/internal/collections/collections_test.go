@@ -30,7 +30,7 @@ type memory struct {
 	// beforePages runs before each read of pages.
 	beforePages func()
 	changes     [][]*client.Change
-	level       uint32
+	fence       ring.Fence
 	frozen      map[string]client.Value
 	reserved    bool // a read has reserved a key, and no check has ended that
 }
@@ -39,7 +39,7 @@ type memory struct {
 type calls memory
 
 func newMemory(t *testing.T, maxValue int64) *memory {
-	m, config := &memory{values: map[string]client.Value{}, beforePages: func() {}, level: ring.NewestLevel}, core.DefaultConfig()
+	m, config := &memory{values: map[string]client.Value{}, beforePages: func() {}}, core.DefaultConfig()
 	config.ID, config.Client, config.Logger, config.MaxValueBytes = "g1", (*calls)(m), slog.New(slog.DiscardHandler), maxValue
 	c, err := core.New(config)
 	require.NoError(t, err)
@@ -48,7 +48,7 @@ func newMemory(t *testing.T, maxValue int64) *memory {
 }
 
 func (m *calls) Table() *ring.Table {
-	return &ring.Table{Settings: ring.Settings{Level: m.level}}
+	return &ring.Table{Settings: ring.Settings{Fence: m.fence}}
 }
 func (*calls) Stats() client.Stats           { return client.Stats{} }
 func (*calls) WatchStats() client.WatchStats { return client.WatchStats{} }
@@ -348,7 +348,7 @@ func TestExportOfATreeThatNeverRests(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, flatList(first, first+999), string(v.Value))
 
-	from.level = ring.FrozenLevel - 1
+	from.fence.Mode = ring.FenceStandby // it freezes no state
 	for _, err = range from.Store.Export(t.Context(), client.Range{Values: true}) {
 		if err != nil {
 			break

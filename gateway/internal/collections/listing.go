@@ -11,7 +11,6 @@ import (
 	"github.com/kringdb/kring/internal/folder"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -189,7 +188,7 @@ func (s Store) exportTree(ctx context.Context, key []byte, v client.Value, yield
 // exportConflictError ends an export. It is not retryable, because each retry would write the collection again.
 func exportConflictError(key []byte) error {
 	return kverr.Newf(kverr.BadRequest, "the Redis collection %.100q has changed during every try to export it: pause its writers, or "+
-		"take a backup; below cluster level %d, also try 'kring level raise'", key, ring.FrozenLevel)
+		"take a backup", key)
 }
 
 func (s Store) packTree(ctx context.Context, key []byte, v *client.Value, packer *tree.Packer) error {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -45,10 +44,6 @@ func (s Store) Put(ctx context.Context, key, value []byte, options ...client.Opt
 		return client.Result{}, errReservedContentType
 	case !tree.IsPart(contentType):
 		return s.core.Client.Put(ctx, key, value, options...)
-	}
-	if level, known := s.core.Client.Level(); known && level < ring.TreeLevel {
-		return client.Result{}, kverr.Newf(kverr.BadRequest, "large Redis collections and streams need cluster level %d: once all members run "+
-			"this release, run 'kring level raise'", ring.TreeLevel)
 	}
 	part, ok := tree.ParsePart(string(value))
 	head, isLast := tree.ParseHead(part.Head)

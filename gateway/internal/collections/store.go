@@ -15,7 +15,6 @@ import (
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -137,7 +136,7 @@ func (s Store) copyTree(ctx context.Context, key []byte, v *client.Value, c *tre
 			return head, err
 		}
 		before := v.Version
-		if level, _ := s.core.Client.Level(); level >= ring.FrozenLevel && !s.core.Client.Fence().Standby() && try+1 >= passesBeforeFreeze {
+		if !s.core.Client.Fence().Standby() && try+1 >= passesBeforeFreeze {
 			*v, c.Read, err = s.freezePages(ctx, key, name)
 			frozen++
 		} else {

@@ -5,9 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/access"
@@ -49,9 +46,6 @@ func (c *Core) fetchAccessFromNode(ctx context.Context, table *ring.Table, addre
 	ctx, cancel := context.WithTimeout(ctx, fetchAccessTimeout)
 	defer cancel()
 	resp, err := c.config.FetchAccess(ctx, address, &kringv1.GetAccessRequest{ClusterId: table.Settings.ClusterID})
-	if status.Code(err) == codes.Unimplemented && table.Settings.Level < ring.TokenLevel {
-		return &kringv1.KnownAccess{} // a node of an older release, in a cluster that cannot have tokens yet
-	}
 	if err != nil {
 		c.Log.Debug("a node does not send the list of tokens", "address", address, "error", err)
 	}

@@ -10,8 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -113,27 +111,12 @@ func TestCallerIsRefusedWhileTheTokensAreUnknown(t *testing.T) {
 	})
 }
 
-// TestGatewayBesideReleasedNodes: nodes of the first releases cannot tell the tokens. Below a certain cluster level there
-// are none.
-func TestGatewayBesideReleasedNodes(t *testing.T) {
-	c := newCore(t, func(c *Config) {
-		c.FetchAccess = func(context.Context, string, *kringv1.GetAccessRequest) (*kringv1.GetAccessResponse, error) {
-			return nil, status.Error(codes.Unimplemented, "unknown method GetAccess")
-		}
-	})
-	var table ring.Table
-	require.NotNil(t, c.fetchAccessFromNode(t.Context(), &table, "n1"))
-	table.Settings.Level = ring.TokenLevel
-	require.Nil(t, c.fetchAccessFromNode(t.Context(), &table, "n1"))
-}
-
 // TestOpeningWaits: a call to a gateway that has just started waits until the gateway has found its cluster.
 func TestOpeningWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opening := new(Opening)
 		c := newCore(t, func(c *Config) { c.Client = opening })
-		_, known := c.Client.Level()
-		require.False(t, known)
+		require.Nil(t, c.Client.Table())
 		answered := make(chan error, 1)
 		go func() {
 			_, err := c.Client.Get(t.Context(), []byte("k"))
@@ -143,8 +126,7 @@ func TestOpeningWaits(t *testing.T) {
 		require.Empty(t, answered)
 		require.NoError(t, opening.Run(t.Context(), func(context.Context) (Backend, error) { return mapOnly{}, nil }))
 		require.NoError(t, <-answered)
-		level, _ := c.Client.Level()
-		require.EqualValues(t, 3, level)
+		require.NotNil(t, c.Client.Table())
 	})
 }
 

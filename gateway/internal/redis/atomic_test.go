@@ -15,7 +15,6 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -267,11 +266,6 @@ func TestFailuresOfTheCluster(t *testing.T) {
 	fail(kverr.OutcomeUnknown)
 	p.expect("get bad => -UNAVAILABLE why")
 	p.expect("set a 3 => -UNCERTAIN why", "set bad 1 => -UNCERTAIN why")
-
-	d.store.mu.Lock()
-	d.store.level = ring.AnyKeysLevel - 1
-	d.store.mu.Unlock()
-	p.expect("ping => +PONG", "get a => -LIMIT Redis commands need cluster level 6, and this cluster has level 5…")
 }
 
 func TestShutdownAnswersStartedCommands(t *testing.T) {

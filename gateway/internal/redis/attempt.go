@@ -87,7 +87,7 @@ var (
 func (s *Server) runAttempt(limit *timeLimit, tasks []*task, hints *retryHints) error {
 	at := &attempt{
 		Server: s, tasks: tasks, timeLimit: limit, ctx: limit.ctx,
-		hints: hints, hasManyTasks: len(tasks) > 1, began: time.Now(), keyLimit: s.maxKeys(),
+		hints: hints, hasManyTasks: len(tasks) > 1, began: time.Now(), keyLimit: client.MaxAtomicOps,
 		env: command.Env{MaxValueBytes: int(s.Limits.MaxValueBytes), MaxAnswerBytes: s.answerByteLimit()}, memory: tasks[0].memory,
 	}
 	if at.memory == nil || at.hasManyTasks {
@@ -102,13 +102,9 @@ func (s *Server) runAttempt(limit *timeLimit, tasks []*task, hints *retryHints) 
 	at.mayBeBulk = len(tasks) == 1 && len(tasks[0].steps) > 0 && hints.bulk == nil
 	if b := hints.bulk; b != nil {
 		at.readCache, at.readCount = b.readCache, 2 // Earlier tries have read at several moments, so the commit must confirm the keys.
-		if b.guardsEnabled {
-			at.keyLimit = client.MaxGuardedOps
-		}
+		at.keyLimit = client.MaxGuardedOps
 	}
-	if s.clusterLevel() >= ring.TreeLevel {
-		at.env.PageBytes = s.config.pageBytes
-	}
+	at.env.PageBytes = s.config.pageBytes
 	defer func() {
 		at.releaseServedWaiters() // needed after a panic
 		at.releaseCPU()

@@ -30,7 +30,6 @@ import (
 type bulkState struct {
 	readCache      map[string]*client.OpResult // the absent keys of one guard share their result
 	readCacheBytes int                         // excludes the values
-	guardsEnabled  bool                        // the cluster level allows guards
 	tries          int
 }
 
@@ -63,7 +62,7 @@ var (
 func (s *Server) runBulkUntilCommitted(t *task, began time.Time) error {
 	limit := s.newTimeLimit([]*task{t}, began.Add(bulkTimeoutFactor*s.config.commandTimeout))
 	defer limit.release()
-	tasks, b := []*task{t}, &bulkState{readCache: map[string]*client.OpResult{}, guardsEnabled: s.clusterLevel() >= ring.GuardLevel}
+	tasks, b := []*task{t}, &bulkState{readCache: map[string]*client.OpResult{}}
 	s.scheduler.markLongRunning(keysToWrite(tasks))
 	for l := (retryHints{maxWaiters: maxWaitersPerAttempt, bulk: b}); ; b.tries++ {
 		err := s.runAttempt(limit, tasks, &l)
@@ -151,7 +150,7 @@ func (at *attempt) readBulk(ctx context.Context, keys []string, mu *sync.Mutex) 
 
 // txnOptions returns the options of the task's transactions. b may be nil.
 func (b *bulkState) txnOptions() []client.Option {
-	if b == nil || !b.guardsEnabled {
+	if b == nil {
 		return nil
 	}
 	return []client.Option{client.Guarded()}

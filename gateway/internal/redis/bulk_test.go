@@ -17,7 +17,6 @@ import (
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/internal/tree"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -85,17 +84,6 @@ func TestBulkScriptIsAtomic(t *testing.T) {
 			p.expect("dbsize => :0")
 		})
 	}
-}
-
-func TestBulkScriptBelowTheLevelOfGuards(t *testing.T) {
-	store := newMemory()
-	store.level = ring.GuardLevel - 1
-	p := open(t, store, unhurried).dial()
-	addJobs(p, 1000)
-	require.Equal(t, ":1000", p.do("eval", removeJobs, "1", "old"))
-	addJobs(p, 2000)
-	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 10000 keys…", p.do("eval", removeJobs, "1", "old"))
-	p.expect("dbsize => :2001")
 }
 
 // TestBulkTaskOutlastsTheTimeout holds the commit until a command's time is over. A job for its key waits, and others do not.

@@ -335,12 +335,12 @@ func TestRaceCommandWaitsForTheEarlierOnesOfItsConnection(t *testing.T) {
 }
 
 func TestRaceFailoverBetweenThePiecesOfADelete(t *testing.T) {
-	d := open(t, atLevel6(), unhurried)
+	d := open(t, newMemory(), unhurried)
 	d.store.set(t, "0", "x")
-	d.store.set(t, "1499", "x")
+	d.store.set(t, "10499", "x")
 	d.store.once(anyWrite, func() { d.store.failWrite(kverr.Unavailable) })
 	p := d.dial()
-	p.requireAnswer("-UNCERTAIN only some keys…", p.do(numbered("del", 1500, "#")...))
+	p.requireAnswer("-UNCERTAIN only some keys…", p.do(numbered("del", 10_500, "#")...))
 }
 
 // The message is published at the last moment at which it still precedes the reply.

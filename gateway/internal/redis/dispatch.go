@@ -7,7 +7,6 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/access"
 )
 
@@ -208,13 +207,6 @@ func (c *conn) checkCommand(r *request) (out call, refusal resp.Value) {
 	var err error
 	if out.rights, err = c.authorize(out.flags); err != nil {
 		return out, errorAnswer(c.auditAuthError(err))
-	}
-	if out.flags&flagNeedsCluster == 0 {
-		return out, resp.Null
-	}
-	if level, known := c.Client.Level(); known && level < ring.AnyKeysLevel {
-		return out, resp.Errorf("LIMIT Redis commands need cluster level %d, and this cluster has level %d: once all members run this "+
-			"release, run 'kring level raise'", ring.AnyKeysLevel, level)
 	}
 	return out, resp.Null
 }

@@ -67,11 +67,11 @@ func (at *attempt) prefetch(tasks []*task, hints *retryHints) ([]keyAccess, erro
 	if b := hints.bulk; b != nil && scripts {
 		at.speculativePassesLeft = maxSpeculativeBulkTries - b.tries
 	}
-	if len(seen) > at.maxKeys() {
+	if len(seen) > client.MaxAtomicOps {
 		if len(tasks) == 1 && tasks[0].steps[0].script != nil {
 			return nil, nil // the script may use fewer keys than it declares, or catch the error
 		}
-		return nil, tooManyKeys(at.maxKeys())
+		return nil, tooManyKeys(client.MaxAtomicOps)
 	}
 	var wanted []keyAccess
 	for _, u := range uses {
@@ -80,7 +80,7 @@ func (at *attempt) prefetch(tasks []*task, hints *retryHints) ([]keyAccess, erro
 		}
 	}
 	for _, u := range hints.undeclaredKeys {
-		if !seen[u.key] && len(wanted) < at.maxKeys() {
+		if !seen[u.key] && len(wanted) < client.MaxAtomicOps {
 			wanted = append(wanted, u)
 		}
 	}
@@ -122,7 +122,7 @@ func (at *attempt) fetchKeys(uses []keyAccess) error {
 	case at.needsBulk(len(at.undeclaredKeys) + len(at.hints.undeclaredKeys)), at.mayBeBulk && at.opCount() > at.keyLimit:
 		err = errRetryAsBulk
 	case at.opCount() > at.keyLimit:
-		err = at.tooManyKeys()
+		err = tooManyKeys(client.MaxAtomicOps)
 	case len(missing) > 0:
 		err = at.loadEntries(missing)
 	}

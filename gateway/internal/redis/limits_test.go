@@ -25,22 +25,21 @@ import (
 )
 
 func TestLimitsOfKeysAndValues(t *testing.T) {
-	d := open(t, atLevel6(), func(c *core.Config, _ *Config) { c.MaxValueBytes = 100 })
-	p, long := d.dial(), strings.Repeat("x", 60)
+	d := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxValueBytes = 100 })
+	p, long, tooLong := d.dial(), strings.Repeat("x", 60), strings.Repeat("x", 101)
 	p.requireAnswer("-LIMIT the key is empty…", p.do("set", "", "v"))
 	p.requireAnswer("-LIMIT the key has 4097 bytes…", p.do("get", strings.Repeat("k", 4097)))
 	p.expect("get .redis/1/k => -LIMIT keys that begin with .redis/ are reserved…",
-		"hset h a "+long+" => :1", "hset h b "+long+" => -LIMIT the hash would have 152 bytes, and this gateway allows 100…", "hset h c 1 => :1",
-		"rpush l "+long+" => :1", "rpush m "+long+" => :1", "lmove l m left left => -LIMIT the list would have…",
-		"hkeys h => *[$a $c]", "llen l => :1", "setrange s 100 x => -LIMIT string exceeds maximum allowed size…",
+		"hset h a "+long+" => :1", "hset h b "+tooLong+" => -LIMIT an element has…", "hkeys h => *[$a]",
+		"setrange s 100 x => -LIMIT string exceeds maximum allowed size…",
 		"publish c "+long+" => -LIMIT the message has…", "srandmember h -9999999999 => -WRONGTYPE…", "hrandfield h -9999999999 => -LIMIT value is out of range…")
-	p.expect("multi => +OK", "set first 1 => +QUEUED", "hset h b "+long+" => +QUEUED", "exec => -LIMIT the hash would have…", "exists first => :0")
+	p.expect("multi => +OK", "set first 1 => +QUEUED", "hset h b "+tooLong+" => +QUEUED", "exec => -LIMIT an element has…", "exists first => :0")
 
 	const script = "redis.call('set', 'first', 1) return redis.CALL('hset', 'h', 'b', ARGV[1]) and 'went on'"
-	p.requireAnswer("-LIMIT the hash would have…", p.do("eval", strings.Replace(script, "CALL", "call", 1), "0", long))
+	p.requireAnswer("-LIMIT an element has…", p.do("eval", strings.Replace(script, "CALL", "call", 1), "0", tooLong))
 	p.expect("exists first => :0")
-	require.Equal(t, "$went on", p.do("eval", strings.Replace(script, "CALL", "pcall", 1), "0", long))
-	p.expect("exists first => :1", "hlen h => :2")
+	require.Equal(t, "$went on", p.do("eval", strings.Replace(script, "CALL", "pcall", 1), "0", tooLong))
+	p.expect("exists first => :1", "hlen h => :1")
 }
 
 func TestLimitsOfATransaction(t *testing.T) {
@@ -50,17 +49,18 @@ func TestLimitsOfATransaction(t *testing.T) {
 	newest.requireAnswer("-LIMIT a command, MULTI or script may use at most 10000 keys…", newest.do(numbered("mset", 10_001, "k#", "v")...))
 	newest.requireAnswer("-LIMIT an element has 101 bytes…", newest.do("rpush", "l", strings.Repeat("x", 101)))
 
-	d := open(t, atLevel6())
+	d := open(t, newMemory())
 	p, large := d.dial(), strings.Repeat("x", 1<<20)
-	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 1024 keys…", p.do(numbered("mset", 1025, "k#", "v")...))
-	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 1024 keys…", p.do("eval", "for i = 1, 2000 do redis.call('set', i, i) end", "0"))
-	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 1024 keys…", p.do(numbered("watch", 1025, "k#")...))
+	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 100000 keys…",
+		p.do("eval", "for i = 1, 100001 do redis.call('set', i, i) end", "0"))
+	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 10000 keys…",
+		p.do(numbered("watch", 10_001, "k#")...))
 	p.requireAnswer("-LIMIT a command, MULTI or script may write at most 16 MiB…", p.do(numbered("mset", 17, "k#", large)...))
 	p.expect("dbsize => :0")
 
 	// These run in pieces, and a pipeline of any size runs in several attempts.
 	var sets [][]string
-	for key := range slices.Chunk(numbered("", 3000, "k#", "#"), 2) {
+	for key := range slices.Chunk(numbered("", 12_000, "k#", "#"), 2) {
 		sets = append(sets, []string{"set", key[0], key[1]})
 	}
 	for _, key := range numbered("", 70, "large#") {
@@ -70,11 +70,11 @@ func TestLimitsOfATransaction(t *testing.T) {
 	for range sets {
 		require.Equal(t, "+OK", p.read().String())
 	}
-	require.Equal(t, "*["+strings.Join(numbered("", 3000, "$#"), " ")+"]", p.do(numbered("mget", 3000, "k#")...))
+	require.Equal(t, "*["+strings.Join(numbered("", 12_000, "$#"), " ")+"]", p.do(numbered("mget", 12_000, "k#")...))
 	require.Len(t, p.do(numbered("mget", 20, "large#")...), len("*[]")+20*len("$"+large)+19)
 	p.requireAnswer("-LIMIT the answer would have more than 64 MiB…", p.do(numbered("mget", 70, "large#")...))
 	p.requireAnswer("-LIMIT the answer would have more than 64 MiB…", p.do(numbered("mget", 70, "large0")...))
-	require.Equal(t, ":3000", p.do(numbered("del", 4000, "k#")...))
+	require.Equal(t, ":12000", p.do(numbered("del", 13_000, "k#")...))
 	require.EqualValues(t, 3, testutil.ToFloat64(d.metrics.splitCommands))
 }
 
@@ -190,7 +190,7 @@ func TestNewBytesCountAsMemory(t *testing.T) {
 		p.requireAnswer("-LIMIT the command needs more than the 4 MiB…",
 			p.do("eval", "for i = 1, 12 do redis.call("+call+") end", "0", strings.Repeat("x", 500_000)), call)
 	}
-	p.do(numbered("pfadd dense", 3000, "#")...)
+	p.do(numbered("pfadd dense", 12_000, "#")...)
 	p.requireAnswer("-LIMIT the command needs more than the 4 MiB…", p.do("eval", "for i = 1, 400 do redis.call('pfmerge', i, 'dense') end", "0"))
 	p.expect("dbsize => :2")
 	require.Equal(t, "$nil", p.do("eval", "for i = 1, 50 do redis.call('setbit', 'big', i, 1) end", "0"), "a value that replaces another")

@@ -26,7 +26,6 @@ type memory struct {
 	core.Backend
 
 	mu           sync.Mutex
-	level        uint32
 	defaults     ring.DefaultTTLs
 	version      uint64
 	values       map[string]client.Value
@@ -47,14 +46,14 @@ type memory struct {
 }
 
 func newMemory() *memory {
-	return &memory{level: ring.NewestLevel, values: map[string]client.Value{}, deleted: map[string]uint64{}, guardOf: map[string][]int{}, changed: make(chan struct{})}
+	return &memory{values: map[string]client.Value{}, deleted: map[string]uint64{}, guardOf: map[string][]int{}, changed: make(chan struct{})}
 }
 
 func (m *memory) Table() *ring.Table {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return &ring.Table{
-		Settings:   ring.Settings{ClusterID: "k-test", Level: m.level, DefaultTTLs: m.defaults},
+		Settings:   ring.Settings{ClusterID: "k-test", DefaultTTLs: m.defaults},
 		Partitions: []ring.Partition{{InSync: make([]ring.Replica, 3)}},
 	}
 }
@@ -147,7 +146,7 @@ func (m *memory) announce(change *client.Change) {
 }
 
 func (m *memory) Atomic(ctx context.Context, ops []client.Op, options ...client.Option) ([]client.OpResult, error) {
-	guarded, most := client.AskedBy(options...).Guarded, client.MaxAtomicOpsAt(m.Table().Settings.Level)
+	guarded, most := client.AskedBy(options...).Guarded, client.MaxAtomicOps
 	guards := guarded && len(options) == 1
 	if ops[0].Kind == client.OpGet && len(options) > 0 && !guards {
 		m.reservations.Add(1)
@@ -155,7 +154,7 @@ func (m *memory) Atomic(ctx context.Context, ops []client.Op, options ...client.
 	if guarded && ops[0].Kind != client.OpGet {
 		most = client.MaxGuardedOps
 	}
-	if len(ops) == 0 || len(ops) > most || guarded && m.Table().Settings.Level < ring.GuardLevel {
+	if len(ops) == 0 || len(ops) > most {
 		return nil, kverr.Newf(kverr.BadRequest, "%d operations", len(ops))
 	}
 	if err := m.begin(ctx, ops...); err != nil {
@@ -374,11 +373,4 @@ func (m *memory) largestWrite() int {
 // ofTrees returns the number of pages, anchors and marks.
 func (m *memory) ofTrees() int {
 	return len(m.items(client.Range{Prefix: []byte(ownkeys.PagesPrefix)})) + len(m.items(client.Range{Prefix: []byte(ownkeys.AnchorsPrefix)}))
-}
-
-// atLevel6 returns a cluster without trees, whose transactions have at most 1,024 keys.
-func atLevel6() *memory {
-	m := newMemory()
-	m.level = ring.AnyKeysLevel
-	return m
 }

@@ -31,7 +31,7 @@ func (at *attempt) publish(t *task, args []string) (resp.Value, error) {
 	}
 	switch {
 	case len(at.messages) == 0 && at.opCount() >= at.keyLimit:
-		return resp.Null, at.tooManyKeys()
+		return resp.Null, tooManyKeys(client.MaxAtomicOps)
 	case at.txnBytes+bytes > client.MaxAtomicBytes && at.txnBytes > 0:
 		return resp.Null, errTooManyBytes
 	}
@@ -192,9 +192,6 @@ func (c *conn) setKeyspaceEvents(call *call, text string) resp.Value {
 		return resp.OK
 	case call.rights.Admin() != nil:
 		return errorAnswer(c.auditAuthError(call.rights.Admin()))
-	case c.clusterLevel() < ring.NotificationLevel:
-		return errorAnswer(limitErrorf("keyspace notifications need cluster level %d, and this cluster has level %d: once all members run this "+
-			"release, run 'kring level raise'", ring.NotificationLevel, c.clusterLevel()))
 	}
 	if _, err := c.Client.Put(ctx, []byte(layout.NotifySettingKey), []byte(selected), client.NoDefaultTTL()); err != nil {
 		return errorAnswer(err)

@@ -210,8 +210,8 @@ func (c *conn) addWatches(call *call) error {
 	}
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
-	if len(keys)+len(c.watch.keys) > c.maxKeys() {
-		return c.tooManyKeys()
+	if len(keys)+len(c.watch.keys) > client.MaxAtomicOps {
+		return tooManyKeys(client.MaxAtomicOps)
 	}
 	memory := &core.MemoryCharge{Memory: c.AnswerMemory, Caller: c.admissionCaller()}
 	for size := len(keys); len(keys) > 0; {

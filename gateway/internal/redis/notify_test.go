@@ -17,7 +17,6 @@ import (
 	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -134,14 +133,8 @@ func TestSettingStartsAndStopsTheWatches(t *testing.T) {
 }
 
 func TestRefusalsOfTheSetting(t *testing.T) {
-	old := newMemory()
-	old.level = ring.NotificationLevel - 1
-	p := open(t, old).dial()
-	p.expect("config set notify-keyspace-events KEA => -LIMIT keyspace notifications need cluster level 8…")
-	p.selectEvents("")
-
 	d := open(t, newMemory())
-	p = d.dial()
+	p := d.dial()
 	p.expect("config set notify-keyspace-events KEAn => -LIMIT Kring sends no events for…", "config set maxmemory 1 => -ERR unknown…")
 	p.requireAnswer("-LIMIT this gateway has reached its limit of 4096 keys…", p.do(numbered("subscribe", pubsub.MaxScopes+1, "__keyspace@0__:#")...))
 	d.store.set(t, layout.NotifySettingKey, "KEA?")

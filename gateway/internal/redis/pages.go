@@ -36,12 +36,12 @@ func (h pageHost) Charge(keys, bytes int) error {
 	return h.chargeWriteBytes(0)
 }
 
-// StageThreshold lets a bulk task stage pages. Sweepers of earlier releases would ignore the lease of their mark. A full disk refuses staged
-// pages, so the first staging waits until they would soon exceed a transaction. Later ones leave room for the deletes of the old pages.
+// StageThreshold lets a bulk task stage pages. A full disk refuses staged pages, so the first staging waits until
+// they would soon exceed a transaction. Later ones leave room for the deletes of the old pages.
 func (h pageHost) StageThreshold() int {
 	const pagesAtFirst, pagesLater = 2560, 512
 	switch b := h.hints.bulk; {
-	case b == nil || !b.guardsEnabled || len(h.assumedAbsent) > 0:
+	case b == nil || len(h.assumedAbsent) > 0:
 		return 0
 	case h.hasStagedPages:
 		return pagesLater * h.env.PageBytes

@@ -9,6 +9,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
 )
 
 // job is the tasks of one connection that run in one attempt.
@@ -27,8 +28,8 @@ var errRetryInNextRound = errors.New("the job must run in a later round")
 // executeTasks runs tasks in one attempt, and sets their answers. After an error, the answers are not valid.
 func (s *Server) executeTasks(tasks []*task) error {
 	j := &job{tasks: tasks, keys: keysToWrite(tasks), deadline: time.Now().Add(s.config.commandTimeout)}
-	if len(j.keys) > s.maxKeys() {
-		return s.tooManyKeys()
+	if len(j.keys) > client.MaxAtomicOps {
+		return tooManyKeys(client.MaxAtomicOps)
 	}
 	// A job that will wait for a partition takes no turn. It would hold up the jobs that need only its other keys.
 	if len(j.keys) == 0 || len(j.keys) > 1 && s.anyPartitionOffline(j.keys) {

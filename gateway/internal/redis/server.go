@@ -19,7 +19,6 @@ import (
 	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
-	"github.com/kringdb/kring/ring/client"
 )
 
 const (
@@ -188,19 +187,6 @@ func (s *Server) Shutdown(ctx context.Context) error {
 // commandByteLimit and answerByteLimit are lower at a gateway with little memory.
 func (s *Server) commandByteLimit() int { return min(maxCommandBytes, int(s.BodyMemory.Limit())) }
 func (s *Server) answerByteLimit() int  { return min(maxAnswerBytes, int(s.Limits.MaxAnswerBytes)) }
-
-// clusterLevel returns the cluster level, or 0 while it is unknown.
-func (s *Server) clusterLevel() uint32 {
-	level, _ := s.Client.Level()
-	return level
-}
-
-// maxKeys returns the most keys of a transaction. The frontend serves no command below ring.AnyKeysLevel.
-func (s *Server) maxKeys() int {
-	return client.MaxAtomicOpsAt(max(s.clusterLevel(), ring.AnyKeysLevel))
-}
-
-func (s *Server) tooManyKeys() error { return tooManyKeys(s.maxKeys()) }
 
 func tooManyKeys(limit int) error {
 	return &limitError{message: fmt.Sprintf("a command, MULTI or script may use at most %d keys: split it", limit), wholeAttempt: true}

@@ -4,6 +4,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
 )
 
 // isSplittable reports whether a task may run in pieces if it exceeds a transaction. Programs give these commands thousands
@@ -23,7 +24,7 @@ func (s *Server) executeInChunks(t *task) {
 	whole := t.steps[0]
 	t.memory = &core.MemoryCharge{Memory: s.AnswerMemory, Caller: t.caller}
 	var total resp.Value
-	size, done, bytes := min(len(whole.keyAccesses), s.maxKeys()), 0, 0
+	size, done, bytes := min(len(whole.keyAccesses), client.MaxAtomicOps), 0, 0
 	for done < len(whole.keyAccesses) {
 		end := min(done+size, len(whole.keyAccesses))
 		part := whole

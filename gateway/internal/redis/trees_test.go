@@ -100,13 +100,9 @@ func TestPagesHaveNoDefaultTTL(t *testing.T) {
 }
 
 func TestFlatCollectionBecomesATreeUnlessItShrinks(t *testing.T) {
-	store := atLevel6()
+	store := newMemory()
+	open(t, store).dial().do(numbered("rpush l", 100, "element #")...) // with large pages, it stays flat
 	p := open(t, store, smallPages).dial()
-	p.do(numbered("rpush l", 100, "element #")...)
-	p.expect("xadd x * a 1 => -LIMIT streams need cluster level 7…")
-	store.mu.Lock()
-	store.level = ring.TreeLevel
-	store.mu.Unlock()
 	p.expect("lpop l => $element 0")
 	require.Equal(t, "application/vnd.kring.list", store.stored(t, "l").Attributes.ContentType)
 	p.expect("pexpire l 1000000 => :1", "rpush l a-longer-element => :100", "lindex l 0 => $element 1", "persist l => :1", "type l => +list")

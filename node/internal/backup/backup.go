@@ -50,8 +50,8 @@ func (s *Server) WasActive() bool { return s.usedRateLimit.Swap(false) }
 
 // Admit returns a gRPC error unless this node may take part in the caller's backup.
 func (s *Server) Admit(ctx context.Context) error {
-	if t := s.Table(); t == nil || t.Settings.Level < ring.BackupLevel { // the gateway knows a higher one, so this node soon does
-		return kverr.ToGRPC(kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node does not know the cluster level for backups yet"))
+	if s.Table() == nil {
+		return kverr.ToGRPC(wire.ErrNoMap)
 	}
 	return s.CheckCluster(ctx)
 }

@@ -25,7 +25,7 @@ const readOnlyOnHelp = `Stop the writes of the cluster, for example before a pla
 The command succeeds only when every node refuses writes, and all earlier writes have ended. It also waits until each
 continuous backup has saved the last write. So after its success, 'kring restore TARGET --promote' at a standby loses none.
 
-If nodes fail, it waits for the failover. It needs an administrator, and cluster level 9.`
+If nodes fail, it waits for the failover. It needs an administrator.`
 
 func newReadOnly() *cobra.Command {
 	cmd := cli.GetCommand[api.Cluster]{

@@ -49,7 +49,7 @@ func newPause() *cobra.Command {
 re-replication of partitions with too few copies continues.
 
 With --balance, only the automatic balance stops: Kring acts on no new skew, and moves copies for balance only while an
-operation runs. Drains and joins continue, and primaries still return after a restart. This needs cluster level 10.`,
+operation runs. Drains and joins continue, and primaries still return after a restart.`,
 		Example: "  kring rebalance pause\n  kring rebalance pause --balance",
 	}
 	cmd.Flags().BoolVar(&balance, "balance", false, "pause only the automatic balance")

@@ -14,7 +14,6 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/internal/inorder"
 	"github.com/kringdb/kring/internal/wording"
-	"github.com/kringdb/kring/ring"
 )
 
 // RunRedis stores the keys of a source. Unless it may skip keys, it first checks that all of them fit. It fails if
@@ -64,9 +63,6 @@ var errNoMatch = errors.New("no key of the source matches --match: a pattern mus
 func (i *Import) prepareSource(ctx context.Context, source *redis.Source) (err error) {
 	if source.MaxValue, err = i.Target.MaxValue(ctx); err != nil {
 		return err
-	}
-	if level := i.Target.cachedCluster.Level; level != nil && level.Level < ring.TreeLevel {
-		return fmt.Errorf("an import from Redis needs cluster level %d: once all members run this release, run 'kring level raise'", ring.TreeLevel)
 	}
 	source.ClusterClockOffset = i.Target.ClockOffset(ctx)
 	return nil

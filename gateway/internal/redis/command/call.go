@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 
@@ -26,13 +25,11 @@ type Env struct {
 	NowMillis      int64 // Unix time
 	MaxValueBytes  int   // only commands that could allocate far more than their arguments check it
 	MaxAnswerBytes int   // checked like MaxValueBytes
-	PageBytes      int   // page size of trees; 0: the cluster level allows none
+	PageBytes      int   // page size of trees
 	Host           tree.Host
 	// ReserveMemory makes sure that the gateway has memory for a new value of this size.
 	ReserveMemory func(bytes int) error
 }
-
-func (env *Env) pageBytes() int { return cmp.Or(env.PageBytes, tree.PageBytes) }
 
 // Result is the outcome of a command.
 type Result struct {

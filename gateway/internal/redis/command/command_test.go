@@ -103,7 +103,7 @@ func FuzzCommands(f *testing.F) {
 			for key, access := range spec.Keys(args) {
 				keys.declared[key] |= access
 			}
-			result, err := spec.Run(Env{NowMillis: 1e12, MaxValueBytes: 1000, MaxAnswerBytes: 100_000, Host: noPages{}}, keys, args)
+			result, err := spec.Run(Env{NowMillis: 1e12, MaxValueBytes: 1000, MaxAnswerBytes: 100_000, PageBytes: 1000, Host: noPages{}}, keys, args)
 			check.NoError(t, err)
 			if after := state(); result.Answer.IsError() || !spec.Writes() {
 				check.Equal(t, before, after)

@@ -116,7 +116,7 @@ func (e *Entry) open(env *Env) bool {
 	case e.decoded || e.Type == String:
 		return true
 	case e.paged:
-		e.setTree(tree.Open(e.storedKey, e.text, env.Host, env.pageBytes()))
+		e.setTree(tree.Open(e.storedKey, e.text, env.Host, env.PageBytes))
 	default:
 		texts, ok := resp.ParseStrings(e.text)
 		if ok && e.Type == List {
@@ -148,7 +148,7 @@ func (e *Entry) setTree(t *tree.Tree) {
 // that change must work on a full disk. A hash with few fields is a record, whose commands mostly need all of it.
 func (e *Entry) shouldBecomeTree(env *Env) bool {
 	const recordFields = 32
-	if env.PageBytes == 0 || e.paged || !e.decoded {
+	if e.paged || !e.decoded {
 		return false
 	}
 	most := min(env.MaxValueBytes, maxFlatPages*env.PageBytes)

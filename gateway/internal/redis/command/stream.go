@@ -142,7 +142,6 @@ func (c *call) openStream(i int) *stream {
 
 // newStream returns an empty stream for argument i.
 func (c *call) newStream(i int) *stream {
-	require(c.PageBytes > 0, "LIMIT streams need cluster level 7: once all members run this release, run 'kring level raise'")
 	e := &Entry{Type: Stream, decoded: true}
 	e.setTree(tree.New(c.Host, c.PageBytes))
 	return &stream{Tree: e.tree, c: c, keyArg: i, entry: e}

@@ -21,7 +21,6 @@ import (
 
 // Cluster has the calls that a Broker makes. *core.Client implements it.
 type Cluster interface {
-	Level() (level uint32, known bool)
 	Get(ctx context.Context, key []byte, options ...client.Option) (client.Value, error)
 	Head(ctx context.Context, key []byte, options ...client.Option) (client.Value, error)
 	Put(ctx context.Context, key, value []byte, options ...client.Option) (client.Result, error)

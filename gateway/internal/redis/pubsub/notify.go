@@ -11,7 +11,6 @@ import (
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -222,9 +221,6 @@ func (b *Broker) parseStoredFlags(value []byte) NotifyFlags {
 
 // ReadSetting returns the stored flags.
 func (b *Broker) ReadSetting(ctx context.Context) (NotifyFlags, error) {
-	if level, known := b.config.Cluster.Level(); known && level < ring.NotificationLevel {
-		return "", nil
-	}
 	value, err := b.config.Cluster.Get(ctx, []byte(layout.NotifySettingKey))
 	if err != nil && kverr.CodeOf(err) != kverr.NotFound {
 		return "", err

@@ -22,7 +22,7 @@ import (
 
 // Cluster has the calls that a Sweeper makes. *core.Client implements it.
 type Cluster interface {
-	Level() (level uint32, known bool)
+	Table() *ring.Table // nil before the first partition map
 	Fence() ring.Fence
 	Get(ctx context.Context, key []byte, options ...client.Option) (client.Value, error)
 	Put(ctx context.Context, key, value []byte, options ...client.Option) (client.Result, error)
@@ -160,7 +160,7 @@ func (s Stats) nextDelay(every, took time.Duration) time.Duration {
 
 // Sweep examines one tree, or all if the name is empty.
 func (s *Sweeper) Sweep(ctx context.Context, name tree.Name) (Stats, error) {
-	if level, _ := s.cluster.Level(); level < ring.TreeLevel || s.cluster.Fence().Closed() {
+	if s.cluster.Table() == nil || s.cluster.Fence().Closed() {
 		return Stats{}, nil
 	}
 	w := sweepRun{Sweeper: s, allTrees: name == "", results: make(chan anchorResult)}

@@ -64,7 +64,7 @@ func (c *cluster) call(writes int) (unlock func()) {
 	return c.mu.Unlock
 }
 
-func (*cluster) Level() (uint32, bool) { return ring.NewestLevel, true }
+func (*cluster) Table() *ring.Table { return new(ring.Table) }
 
 func (c *cluster) Fence() ring.Fence {
 	c.mu.Lock()

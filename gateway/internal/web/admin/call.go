@@ -75,12 +75,3 @@ func translateNotFound(err error) error {
 	}
 	return err
 }
-
-// explainLevelTooLow replaces the error of a call that needs a higher cluster level, because older coordinators lack the call.
-func (a *Admin) explainLevelTooLow(err error, whatNeeds string, level uint32) error {
-	if t := a.core.Client.Table(); t != nil && t.Settings.Level < level {
-		return kverr.Newf(kverr.UpgradeFirst, "%s cluster level %d, and the level is %d: once all members run this release, "+
-			"run 'kring level raise'", whatNeeds, level, t.Settings.Level)
-	}
-	return err
-}

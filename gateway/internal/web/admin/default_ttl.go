@@ -65,7 +65,7 @@ func (a *Admin) changeDefaultTTL(ctx context.Context, x *exchange.Exchange, q ex
 	}
 	resp, err := control.SetDefaultTTL(ctx, req)
 	if err != nil {
-		return a.explainLevelTooLow(err, "default TTLs need", ring.DefaultTTLLevel)
+		return err
 	}
 	return x.SendJSON(viewDefaultTTLs(ringpb.ToDefaultTTLs(resp.GetRules())))
 }

@@ -47,7 +47,7 @@ func (a *Admin) putPrimaries(ctx context.Context, x *exchange.Exchange, _ exchan
 		return kverr.New(kverr.Unavailable, "this gateway cannot prefer zones")
 	}
 	if _, err := control.SetPrimaryZones(ctx, &kringv1.SetPrimaryZonesRequest{Zones: body.Zones}); err != nil {
-		return a.explainLevelTooLow(translateNotFound(err), "preferred zones need", ring.StandingLevel)
+		return translateNotFound(err)
 	}
 	decided := *t // this gateway may not have the new partition map yet
 	decided.Settings.PrimaryZones = zones

@@ -10,7 +10,6 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 )
 
 // sideliner is implemented by a Control that can also sideline nodes, such as *client.Coordinators.
@@ -34,9 +33,7 @@ func (a *Admin) listSidelined(ctx context.Context, x *exchange.Exchange, _ excha
 	if err != nil {
 		return err
 	}
-	v := viewSidelined(cluster.GetSidelining())
-	v.Automatic = v.Automatic && cluster.GetSettings().GetLevel() >= ring.SidelineLevel
-	return x.SendJSON(v)
+	return x.SendJSON(viewSidelined(cluster.GetSidelining()))
 }
 
 func (a *Admin) switchSidelining(ctx context.Context, x *exchange.Exchange, q exchange.Query) error {
@@ -64,7 +61,7 @@ func (a *Admin) setSideline(ctx context.Context, x *exchange.Exchange, req *krin
 	}
 	resp, err := control.SetSideline(ctx, req)
 	if err != nil {
-		return a.explainLevelTooLow(translateNotFound(err), "sidelining needs", ring.SidelineLevel)
+		return translateNotFound(err)
 	}
 	return x.SendJSON(viewSidelined(resp.GetSidelining()))
 }

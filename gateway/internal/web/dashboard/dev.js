@@ -85,8 +85,7 @@ export function handy(selected, attempt) {
 
 // outlook says what the viewer can expect while keys are hot.
 function outlook(seconds) {
-  const { balance, level } = state.cluster ?? {}, ratio = balance?.busiest?.ratio
-  if (level && level.level < 9) return 'Kring evens that out from cluster level 9 on: see kring level.'
+  const { balance } = state.cluster ?? {}, ratio = balance?.busiest?.ratio
   if (state.members?.nodes.length === 1) return 'Add a node, so that Kring can spread them.'
   if (ratio && ratio <= UNEVEN && balance?.hot_partitions && seconds > SAMPLED) return `Kring has spread them: the busiest node has ${times(ratio)} its share.`
   if (balancePaused(state.rebalance)) return 'Kring spreads them after you resume the moves.'

@@ -24,7 +24,6 @@ const (
 	Expired
 	Failed
 	Avoided
-	Level
 	outcomeCount
 )
 
@@ -91,9 +90,6 @@ func (c *Chooser) Choose(t *ring.Table, p *ring.Partition, now time.Time) (m *ri
 	if c.PrimaryInZone(t, p) && !c.ReadsPinnedToCopy(t, p) {
 		return nil, nil, Primary
 	}
-	if t.Settings.Level < ring.NearLevel {
-		return nil, nil, Level
-	}
 	copies := make([]*ring.Member, 0, ring.MaxCopies)
 	for _, r := range p.InSync {
 		if m := t.Member(r.Node); c.inZone(m) && (r == p.Primary || m.Store == r.Store && m.State != ring.MemberDown && !m.Aside()) {
@@ -121,7 +117,7 @@ func (c *Chooser) PrimaryInZone(t *ring.Table, p *ring.Partition) bool {
 
 // ReadsPinnedToCopy reports whether the reads of p stay with their copy in the zone after a handover.
 func (c *Chooser) ReadsPinnedToCopy(t *ring.Table, p *ring.Partition) bool {
-	return t.Settings.Level >= ring.NearLevel && slices.ContainsFunc(p.InSync, func(r ring.Replica) bool { return !c.inZone(t.Member(r.Node)) })
+	return slices.ContainsFunc(p.InSync, func(r ring.Replica) bool { return !c.inZone(t.Member(r.Node)) })
 }
 
 func (c *Chooser) inZone(m *ring.Member) bool {

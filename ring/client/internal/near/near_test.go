@@ -13,7 +13,7 @@ const ms = time.Millisecond
 
 // threeZones returns a map with one partition. Its primary n1 is in zone a, and its followers are in b and c.
 func threeZones() *ring.Table {
-	t := &ring.Table{Settings: ring.Settings{Level: ring.NearLevel}, Partitions: make([]ring.Partition, 1)}
+	t := &ring.Table{Partitions: make([]ring.Partition, 1)}
 	for i, id := range []ring.NodeID{"n1", "n2", "n3"} {
 		t.Members = append(t.Members, ring.Member{Node: id, Store: 1, Zone: ring.JoinZone(string(rune('a'+i)), "m"+string(id))})
 		t.Partitions[0].InSync = append(t.Partitions[0].InSync, ring.Replica{Node: id, Store: 1})
@@ -36,7 +36,6 @@ func TestChoose(t *testing.T) {
 		"sidelined":    {"b", func(t *ring.Table) { t.Members[1].Sidelined = true }, NoCopy},
 		"full":         {"b", func(t *ring.Table) { t.Members[1].Full = true }, NoCopy},
 		"another disk": {"b", func(t *ring.Table) { t.Members[1].Store = 2 }, NoCopy},
-		"level":        {"b", func(t *ring.Table) { t.Settings.Level-- }, Level},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := threeZones()
