@@ -6,9 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
@@ -174,13 +171,4 @@ func hasCopies(t *ring.Table, id ring.NodeID) bool {
 	return slices.ContainsFunc(t.Partitions, func(p ring.Partition) bool {
 		return state.NamesNode(p.InSync, id) || state.NamesNode(p.Joining, id)
 	})
-}
-
-// PutToken explains the error of a leader whose release knows no tokens.
-func (p peerClient) PutToken(ctx context.Context, req *kringv1.PutTokenRequest, options ...grpc.CallOption) (*kringv1.PutTokenResponse, error) {
-	resp, err := p.AccessServiceClient.PutToken(ctx, req, options...)
-	if status.Code(err) == codes.Unimplemented {
-		return nil, kverr.New(kverr.UpgradeFirst, "the leading coordinator runs an older release, which knows no tokens: restart it with this one")
-	}
-	return resp, err
 }

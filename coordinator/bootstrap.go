@@ -177,7 +177,7 @@ func (c *Coordinator) bootstrap(ctx context.Context) error {
 func (c *Coordinator) bootstrapStep(waited time.Duration) error {
 	joined := c.cfg.Gossip.Joined() // read before Members, so that the list has everyone whom the join has found
 	members := c.cfg.Gossip.Members()
-	census := evaluateBootstrap(c.cfg.ID, c.cfg.BootstrapCoordinators, c.cfg.legacyFoundingValues(), members)
+	census := evaluateBootstrap(c.cfg.ID, c.cfg.BootstrapCoordinators, c.cfg.digestedSettings(), members)
 	if err := c.cfg.Gossip.SetFreshSeen(census.digest); err != nil {
 		return err
 	}

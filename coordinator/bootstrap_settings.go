@@ -53,8 +53,8 @@ func (c *Config) foundingValues() string {
 	return strings.Join(values, " ")
 }
 
-// legacyFoundingValues returns the settings in bootstrapDigest. Founders of older releases compare only those.
-func (c *Config) legacyFoundingValues() string {
+// digestedSettings returns the settings in bootstrapDigest. Founders of different releases must get the same text.
+func (c *Config) digestedSettings() string {
 	text := fmt.Sprintf("%d %d %d", c.Partitions, c.Replicas, c.MinInSync)
 	if c.GroupSize > 0 {
 		text += fmt.Sprint(" ", c.GroupSize)

@@ -279,14 +279,11 @@ func (h *heartbeatTracker) expireGateways(now time.Time) {
 
 // recordRegistration counts a registration as a heartbeat.
 func (h *heartbeatTracker) recordRegistration(req *kringv1.RegisterRequest, now time.Time) {
-	m, gatewayHTTP := req.GetMember(), req.GetGatewayHttp()
+	m := req.GetMember()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	// An earlier heartbeat with the same boot count may be that of another disk under this name.
 	h.nodes[ring.NodeID(m.GetNodeId())] = nodeHeartbeat{receivedAt: now, leaderPausedDuration: h.pausedDuration, bootCount: m.GetBootCount(), registeredAt: now, maxSupportedLevel: req.GetNewestLevel()}
-	if gatewayHTTP != "" && len(h.gateways) < maxGateways {
-		h.gateways[m.GetNodeId()] = gatewayHeartbeat{receivedAt: now, address: gatewayHTTP, maxSupportedLevel: req.GetNewestLevel()}
-	}
 }
 
 // silenceDuration returns for how long the node has been silent through its own fault. The time starts no earlier than this

@@ -244,8 +244,8 @@ func newSizeEstimator(measured map[ring.PartitionID]uint64, onDisk func() uint64
 	}
 }
 
-// meanCopyOnDisk returns the disk space of the nodes without their logs, divided by their copies. Nodes of older releases
-// report nothing better.
+// meanCopyOnDisk returns the disk space of the nodes without their logs, divided by their copies. It is the
+// estimate until a survey has ended.
 func (h *heartbeatTracker) meanCopyOnDisk() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()

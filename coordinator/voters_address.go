@@ -9,7 +9,7 @@ import (
 )
 
 // nextAddressChange returns the next change that brings the addresses in raft's configuration up to date with gossip.
-// Coordinators of earlier releases use these addresses. All coordinators use them while gossip knows none.
+// Coordinators use these addresses while gossip knows none.
 // nextAddressChange is a pure function.
 //
 // Raft refuses a configuration in which two coordinators have the same address. Coordinators may have exchanged their

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"slices"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -15,7 +14,7 @@ import (
 )
 
 // clientCalls counts the calls of Go clients for the figures that operators see. A client reports its calls to one
-// node. Those of older releases do not, so the nodes count their requests.
+// node.
 type clientCalls struct {
 	kringv1.UnimplementedClientServiceServer
 	node    *Node
@@ -35,24 +34,15 @@ func (c *clientCalls) ReportCalls(
 	return &kringv1.ReportCallsResponse{}, nil
 }
 
-// unaryInterceptor counts the unary calls of clients that do not report, and the listings of all for the traffic
-// meter.
+// unaryInterceptor counts the listings of Go clients for the traffic meter.
 func (c *clientCalls) unaryInterceptor(
 	ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 ) (any, error) {
-	began := time.Now()
 	resp, err := handle(ctx, req)
-	calls := callsOf(req)
-	if calls == 0 || err != nil || guard.FromGateway(ctx) {
-		return resp, err
+	if scan, ok := req.(*kringv1.ScanRequest); ok && err == nil && !guard.FromGateway(ctx) {
+		c.observeListings(ctx, listingsOf(scan), resp.(*kringv1.ScanResponse).SizeVT())
 	}
-	if !guard.FromReportingClient(ctx) {
-		c.counter.Observe(time.Since(began), calls)
-	}
-	if page, ok := resp.(*kringv1.ScanResponse); ok {
-		c.observeListings(ctx, int(calls), page.SizeVT())
-	}
-	return resp, nil
+	return resp, err
 }
 
 func (c *clientCalls) observeListings(ctx context.Context, listings, bytes int) {
@@ -67,18 +57,12 @@ func (c *clientCalls) observeListings(ctx context.Context, listings, bytes int) 
 	}
 }
 
-// callsOf returns for how many calls a unary request counts. A listing of all partitions reaches every primary, so
+// listingsOf returns for how many listings a request counts. A listing of all partitions reaches every primary, so
 // only that of the first partition counts it.
-func callsOf(req any) uint64 {
-	switch req := req.(type) {
-	case *kringv1.Request:
-		return 1
-	case *kringv1.ScanRequest:
-		isFirst := func(p *kringv1.ScanRequest_Partition) bool { return p.GetId() == 0 }
-		partitions := req.GetPartitions()
-		if !req.GetPositions() && (len(partitions) == 1 || slices.ContainsFunc(partitions, isFirst)) {
-			return uint64(max(len(req.GetListings()), 1))
-		}
+func listingsOf(req *kringv1.ScanRequest) int {
+	isFirst := func(p *kringv1.ScanRequest_Partition) bool { return p.GetId() == 0 }
+	if all := req.GetPartitions(); req.GetPositions() || len(all) != 1 && !slices.ContainsFunc(all, isFirst) {
+		return 0
 	}
-	return 0
+	return max(len(req.GetListings()), 1)
 }

@@ -66,15 +66,12 @@ func (h *latencyHistogram) unaryInterceptor(ctx context.Context, req any, _ *grp
 }
 
 // recordLatencyAndFailure counts an answered request: its latency if that is measured, and whether it failed because of this node.
-func (n *Node) recordLatencyAndFailure(r *request, clientReports bool) {
+func (n *Node) recordLatencyAndFailure(r *request) {
 	if r.arrivedAt != 0 {
 		now := n.cfg.Clock()
 		n.latencies.observe(time.Duration(now-r.arrivedAt), 1)
 		if r.directClientRequests > 0 {
 			n.directClientLatencies.observe(time.Duration(now-r.arrivedAt), uint64(r.directClientRequests))
-			if !clientReports {
-				n.clientCalls.counter.Observe(time.Duration(now-r.arrivedAt), uint64(r.directClientRequests))
-			}
 		}
 		if r.mutation != nil && r.response.Code == 0 {
 			n.overload.backlog.Observe(time.Duration(now), time.Duration(now-r.arrivedAt), r.inFlightAtArrival)

@@ -170,9 +170,7 @@ func (l *link) connect(ctx context.Context) error {
 	l.packetLoss.peerReportsDuplicates.Store(hello.GetReportsDuplicates())
 	l.packetLoss.peerOmitsDuplicateReports.Store(false)
 	sender := &frameSender{link: l, stream: stream, moveLimiter: budget.LinkLimiter{Budget: l.node.moveBudget}}
-	if hello.GetReceipts() {
-		sender.window = transit.NewSender(l.node.engine.now(), time.Since(began), l.packetLoss.capacity)
-	}
+	sender.window = transit.NewSender(l.node.engine.now(), time.Since(began), l.packetLoss.capacity)
 	l.markUp(hello.GetBootCount(), cancel, sender.window)
 	defer l.markDown()
 

@@ -23,7 +23,7 @@ type packetLossMeter struct {
 	conn                       net.Conn // the newest one; nil: none
 	sentSegments, lostSegments uint32   // segments of conn at the last takeLossRate
 
-	peerReportsDuplicates     atomic.Bool // from its Hello; older releases do not say
+	peerReportsDuplicates     atomic.Bool // from its Hello
 	peerOmitsDuplicateReports atomic.Bool // from any frame since then, because the setting can change
 }
 

@@ -19,7 +19,7 @@ import (
 type frameSender struct {
 	link        *link
 	stream      grpc.BidiStreamingClient[kringv1.PeerFrame, kringv1.PeerFrame]
-	window      *transit.Sender // nil: the peer runs an older release, which knows neither receipts nor pieces
+	window      *transit.Sender
 	moveLimiter budget.LinkLimiter
 
 	frame        replica.Frame
@@ -73,10 +73,8 @@ func (s *frameSender) receiveReceipts(quickAcks bool) error {
 		if err != nil {
 			return kverr.FromGRPC(err)
 		}
-		if s.window != nil {
-			s.window.HandleReceipt(s.link.node.engine.now(), in.Receipt)
-			s.link.wakeSender()
-		}
+		s.window.HandleReceipt(s.link.node.engine.now(), in.Receipt)
+		s.link.wakeSender()
 	}
 }
 
@@ -87,13 +85,11 @@ func (s *frameSender) sendNext() (more bool, err error) {
 	defer func() { clear(f.Appends); clear(f.Messages) }()
 	f.PreferSnapshots = n.moveBudget.HasClients()
 	s.moveLimiter.Reset()
-	var bulk, whole int
-	if s.window != nil {
-		s.frameBudget, f.Room = replica.Room{Unfinished: s.frameBudget.Unfinished}, &s.frameBudget
-		s.frameBudget.Small, bulk, whole = s.window.AvailableBytes(n.engine.now())
-		if s.unsentPieces == nil {
-			s.frameBudget.Bulk = bulk
-		}
+	s.frameBudget, f.Room = replica.Room{Unfinished: s.frameBudget.Unfinished}, &s.frameBudget
+	small, bulk, whole := s.window.AvailableBytes(n.engine.now())
+	s.frameBudget.Small = small
+	if s.unsentPieces == nil {
+		s.frameBudget.Bulk = bulk
 	}
 	more, overdue, err := s.link.collectFrame(f)
 	if err != nil {
@@ -105,9 +101,7 @@ func (s *frameSender) sendNext() (more bool, err error) {
 		return false, err
 	}
 	out := s.encoder.encode(f, n.bootCount())
-	if s.window != nil {
-		s.addPiece(out, bulk, overdue)
-	}
+	s.addPiece(out, bulk, overdue)
 	if f.Empty() && len(out.Piece) == 0 && !out.WantsReceipt {
 		return false, nil
 	}

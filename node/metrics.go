@@ -220,11 +220,6 @@ func (n *Node) gauges() []prometheus.Collector {
 		stat("kring_node_disk_free_bytes", "Free space on the disk of the data directory; 0: not known.", func(s store.Stats) float64 {
 			return float64(s.FreeBytes)
 		}),
-		// The first release exported these counters as gauges. The gauges are kept for its dashboards.
-		stat("kring_node_log_records", "Use kring_node_log_records_total.", func(s store.Stats) float64 { return float64(s.Records) }),
-		stat("kring_node_log_syncs", "Use kring_node_log_syncs_total.", func(s store.Stats) float64 { return float64(s.Syncs) }),
-		stat("kring_node_cache_hits", "Use kring_node_cache_hits_total.", func(s store.Stats) float64 { return float64(s.CacheHits) }),
-		stat("kring_node_cache_misses", "Use kring_node_cache_misses_total.", func(s store.Stats) float64 { return float64(s.CacheMisses) }),
 		stat("kring_node_log_sync_p99_milliseconds", "99th percentile of recent syncs.", func(s store.Stats) float64 { return s.SyncP99 }),
 	}
 }

@@ -128,13 +128,9 @@ func TestVirtualListingsMatchAModel(t *testing.T) {
 	})
 }
 
-func TestVirtualListingsShareRequests(t *testing.T) {
-	for name, older := range map[string]bool{"this release": false, "an older release": true} {
-		t.Run(name, func(t *testing.T) { bubble.Run(t, func(t *testing.T) { listTogether(t, older) }) })
-	}
-}
+func TestVirtualListingsShareRequests(t *testing.T) { bubble.Run(t, listTogether) }
 
-func listTogether(t *testing.T, older bool) {
+func listTogether(t *testing.T) {
 	v := newVirtual(t, 3, indexed)
 	var requests, shared, keys atomic.Int64
 	observe := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
@@ -145,9 +141,6 @@ func listTogether(t *testing.T, older bool) {
 		requests.Add(1)
 		if len(scan.Listings) > 0 {
 			shared.Add(1)
-		}
-		if older {
-			scan.Listings = nil
 		}
 		<-time.After(time.Millisecond)
 		err := call(ctx, method, req, reply, cc, opts...)
@@ -183,9 +176,7 @@ func listTogether(t *testing.T, older bool) {
 	}
 	callers.Wait()
 	require.Zero(t, budget.Used())
-	if !older {
-		require.Less(t, requests.Load(), int64(users))
-	}
+	require.Less(t, requests.Load(), int64(users))
 
 	shared.Store(0)
 	keys.Store(0)
@@ -193,7 +184,7 @@ func listTogether(t *testing.T, older bool) {
 	require.NoError(t, err)
 	require.Equal(t, all[:100], got)
 	require.Less(t, keys.Load(), int64(200), "each node returns about its share")
-	require.Equal(t, older, shared.Load() == 0, "the client remembers which nodes know shared requests")
+	require.Positive(t, shared.Load())
 }
 
 func TestASharedRequestChecksTheRightsOfEachListing(t *testing.T) {

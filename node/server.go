@@ -96,7 +96,7 @@ func (n *Node) Exchange(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kring
 		return err
 	}
 	received := make(chan error, 1)
-	n.streamReceivers.Go(func() { received <- n.receivePeerFrames(stream, from, boot, first.GetHello().GetReceipts()) })
+	n.streamReceivers.Go(func() { received <- n.receivePeerFrames(stream, from, boot) })
 	select {
 	case err := <-received:
 		return err
@@ -106,7 +106,7 @@ func (n *Node) Exchange(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kring
 }
 
 // receivePeerFrames passes a peer's frames to the protocol until the stream ends.
-func (n *Node) receivePeerFrames(stream grpc.ServerStream, from ring.Replica, boot uint64, receipts bool) error {
+func (n *Node) receivePeerFrames(stream grpc.ServerStream, from ring.Replica, boot uint64) error {
 	var receiver transit.Receiver
 	var in kringv1.PeerFrame
 	defer n.peerDisks.setPressure(from, pressureNone)
@@ -135,7 +135,7 @@ func (n *Node) receivePeerFrames(stream grpc.ServerStream, from ring.Replica, bo
 			n.log.Error("frame from peer refused", "peer", from.Node, "error", err)
 			return kverr.ToGRPC(kverr.New(kverr.Corrupt, err.Error()))
 		}
-		if receipt := receiver.Receipt(n.engine.now(), &in); receipt != nil && receipts {
+		if receipt := receiver.Receipt(n.engine.now(), &in); receipt != nil {
 			if err := stream.SendMsg(receipt); err != nil {
 				return err
 			}

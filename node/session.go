@@ -26,9 +26,8 @@ type session struct {
 	stream     grpc.ServerStream
 	writerWake chan struct{} // capacity 1
 
-	fromGateway  bool   // a gateway observes its clients itself
-	reportsCalls bool   // a Go client that calls ReportCalls
-	address      string // the client's address
+	fromGateway bool   // a gateway observes its clients itself
+	address     string // the client's address
 
 	inFlight atomic.Int64 // requests received whose answers are not sent yet, including refused ones
 
@@ -59,7 +58,6 @@ const (
 func newSession(n *Node, stream grpc.ServerStream) *session {
 	s := &session{node: n, caller: callerOf(stream.Context()), stream: stream, writerWake: make(chan struct{}, 1)}
 	s.sentCond.L, s.fromGateway, s.address = &s.mu, guard.FromGateway(stream.Context()), guard.AddressOf(stream.Context())
-	s.reportsCalls = guard.FromReportingClient(stream.Context())
 	return s
 }
 
@@ -192,7 +190,7 @@ func (s *session) respond(r *request) {
 	if !r.willRepeatAsLargeRead() {
 		s.node.metrics.recordAnswer(r.response.Code)
 	}
-	s.node.recordLatencyAndFailure(r, s.reportsCalls)
+	s.node.recordLatencyAndFailure(r)
 	s.node.releaseInFlight(r)
 	r.responseBytes = r.response.SizeVT()
 	s.recordTraffic(r)

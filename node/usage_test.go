@@ -9,8 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/internal/usage"
@@ -20,10 +18,10 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// TestUsageAsksOtherReplicas lets nodes hang, or answer as an older release does.
+// TestUsageAsksOtherReplicas lets nodes hang, or fail.
 func TestUsageAsksOtherReplicas(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
-		var faults sync.Map // keyed by node: "old" or "hangs"
+		var faults sync.Map // keyed by node: "fails" or "hangs"
 		c := unstartedVirtual(t)
 		c.configure = withUsageFaults(&faults)
 		c.startAll(3, ring.Settings{Partitions: 12, Replicas: 2, MinInSync: 2})
@@ -45,21 +43,21 @@ func TestUsageAsksOtherReplicas(t *testing.T) {
 			require.NoError(t, ctx.Err(), "time is left for the answer")
 			return tally.Result(), gaps, err
 		}
-		for _, f := range [][3]string{{}, {"hangs"}, {"old"}} {
+		for _, f := range [][3]string{{}, {"hangs"}, {"fails"}} {
 			r, gaps, err := measure(f[0], f[1], f[2])
 			require.NoError(t, err, f)
 			require.Empty(t, gaps, f)
 			require.Equal(t, []any{uint64(100), uint64(bytes), false, 2}, []any{r.Keys, r.Bytes, r.Estimate, len(r.Parts)}, f)
 			require.Equal(t, "k/1/99", string(r.Largest[0].Name))
 		}
-		r, gaps, err := measure("old", "hangs", "")
+		r, gaps, err := measure("fails", "hangs", "")
 		require.NoError(t, err)
 		require.Less(t, r.Keys, uint64(100))
 		require.Len(t, gaps, 2)
-		require.ErrorContains(t, gaps[0].Err, "n1 cannot measure keys: upgrade it")
+		require.ErrorContains(t, gaps[0].Err, "the disk is damaged")
 		require.ErrorContains(t, gaps[1].Err, "n2 did not answer in time")
-		_, _, err = measure("old", "old", "old")
-		require.Equal(t, kverr.UpgradeFirst, kverr.CodeOf(err))
+		_, _, err = measure("fails", "fails", "fails")
+		require.Equal(t, kverr.Corrupt, kverr.CodeOf(err))
 	})
 }
 
@@ -70,8 +68,8 @@ func withUsageFaults(faults *sync.Map) func(*Config) {
 			func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 				switch fault, _ := faults.Load(id); {
 				case info.FullMethod != kringv1.UsageService_GetUsage_FullMethodName:
-				case fault == "old":
-					return nil, status.Error(codes.Unimplemented, "unknown service")
+				case fault == "fails":
+					return nil, kverr.ToGRPC(kverr.New(kverr.Corrupt, "the disk is damaged"))
 				case fault == "hangs":
 					<-ctx.Done()
 					return nil, ctx.Err()

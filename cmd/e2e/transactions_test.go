@@ -1,30 +1,21 @@
 package e2e
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/kringdb/kring/cmd/internal/chaos"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -37,7 +28,6 @@ func TestTransactionsOverAnyKeys(t *testing.T) {
 	t.Run("command", func(t *testing.T) { testTransactionCommand(t, f) })
 	t.Run("update", func(t *testing.T) { testUpdateExample(t, f) })
 	t.Run("limits", func(t *testing.T) { testTransactionLimits(t, f) })
-	t.Run("released client", func(t *testing.T) { testReleasedClientWaitsAtALock(t, f) })
 }
 
 func testTransactionCommand(t *testing.T, f *fixture) {
@@ -122,87 +112,4 @@ func testTransactionLimits(t *testing.T, f *fixture) {
 	for _, a := range transact(lines(client.MaxAtomicOps, "get", ""), "") {
 		require.Equal(t, value, *a.Value)
 	}
-}
-
-// testReleasedClientWaitsAtALock pauses the home of a stream of transactions, until a pause leaves a lock on the other node.
-func testReleasedClientWaitsAtALock(t *testing.T, f *fixture) {
-	program := buildReleasedClient(t)
-	control, err := chaos.NewCluster(f.Cluster)
-	require.NoError(t, err)
-	defer control.Close()
-	keys := map[string]string{} // one key for each node
-	for i := 0; len(keys) < 2; i++ {
-		key := fmt.Sprint("locked/", i)
-		node, err := control.Primary(t.Context(), key)
-		require.NoError(t, err)
-		keys[node] = key
-	}
-	write := fmt.Appendf(nil, `{"key":%q,"value":"1"}`+"\n"+`{"key":%q,"value":"1"}`, keys["n1"], keys["n2"])
-	ctx, stop := context.WithCancel(t.Context())
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	defer stop()
-	var written atomic.Int64
-	writer.Go(func() {
-		for ctx.Err() == nil {
-			if _, err := f.rest[0].Atomic(ctx, write, ""); err == nil { // a pause may make it fail
-				written.Add(1)
-			}
-		}
-	})
-	await.Until(t, "the key exists", func() bool { return written.Load() > 0 })
-	pauseAtALock(t, f, control, "n1", "n2")
-	resume := sync.OnceFunc(func() { require.NoError(t, control.Resume("n1")) })
-	defer resume()
-
-	var messages bytes.Buffer
-	cmd := exec.CommandContext(ctx, program, f.Topology().FirstWithRole(local.Coordinator).Listen, keys["n2"])
-	cmd.Stderr = &messages
-	out, err := cmd.StdoutPipe()
-	require.NoError(t, err)
-	require.NoError(t, cmd.Start())
-	refusal, err := bufio.NewReader(out).ReadString('\n')
-	resume()
-	require.NoError(t, errors.Join(err, cmd.Wait()), &messages)
-	t.Log("a short get failed with", refusal)
-}
-
-// pauseAtALock pauses the home again and again, until a lock on the participant outlasts the messages in transit.
-func pauseAtALock(t *testing.T, f *fixture, control *chaos.Cluster, home, participant string) {
-	t.Helper()
-	const lasting = 2 // seconds
-	m, _ := f.Topology().Member(participant)
-	age := func() float64 {
-		seconds, err := metric(t.Context(), m.Endpoint(), "kring_node_oldest_lock_seconds")
-		if err != nil {
-			return -1
-		}
-		return seconds
-	}
-	paused := false
-	await.Until(t, "a lock lasts", func() bool {
-		now := age()
-		switch {
-		case !paused && now > 0:
-			require.NoError(t, control.Pause(home))
-			paused = true
-			return false
-		case paused && now == 0:
-			require.NoError(t, control.Resume(home))
-			paused = false
-		}
-		return paused && now >= lasting
-	})
-}
-
-// buildReleasedClient builds testdata/released-client in the source tree of firstRelease.
-func buildReleasedClient(t *testing.T) string {
-	t.Helper()
-	source := filepath.Join(filepath.Dir(releasedBinary(t, firstRelease(t))), "source")
-	main, err := filepath.Abs("testdata/released-client/main.go")
-	require.NoError(t, err)
-	program := filepath.Join(t.TempDir(), "released-client")
-	out, err := exec.Command("go", "build", "-C", source, "-trimpath", withoutDWARF, "-o", program, main).CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return program
 }

@@ -211,7 +211,7 @@ func (c *Config) memberlistConfig(name string, advertise netip.AddrPort, logger 
 	m.SuspicionMaxTimeoutMult = suspicionMaxMult
 	m.TCPTimeout = streamTimeout
 	m.QueueCheckInterval = broadcastQueueTick
-	m.EnableCompression = false // it allocates 64 KiB for each packet; compressed packets of older releases are still read
+	m.EnableCompression = false // it allocates 64 KiB for each packet
 	m.LogOutput = memberlistLogWriter{logger}
 	return m
 }

@@ -23,7 +23,6 @@ const (
 // throttle reads how long the nodes took.
 type clientFigures struct {
 	completeSince time.Time // every member reports to this coordinator; zero: it does not lead
-	lastOlderNode time.Time // the last heartbeat of a node that takes no reports of Go clients
 	latency       latencyTracker
 	rates         [numRateBuckets]rateBucket
 	shown         *kringv1.ClientLatency // nil: not known
@@ -35,20 +34,15 @@ type rateBucket struct {
 	requests, failed float64
 }
 
-// add takes the report of a heartbeat. While a node of an older release counts the requests of Go clients itself, all
-// nodes must do so: the clients' own reports have those requests too.
+// add takes the report of a heartbeat.
 func (f *clientFigures) add(req *kringv1.HeartbeatRequest, now time.Time) {
 	if f.completeSince.IsZero() {
 		f.latency.reset(now)
 		f.completeSince = now.Add(leaderSearchDuration)
 	}
-	report := req.GetLatency()
-	switch {
-	case req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY:
-	case req.GetClientCalls() == nil:
-		f.lastOlderNode = now
-	case now.Sub(f.lastOlderNode) > moveReportTTL:
-		report = req.GetClientCalls()
+	report := req.GetClientCalls()
+	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY {
+		report = req.GetLatency()
 	}
 	requests := report.GetUntimed()
 	for _, count := range report.GetCounts() {

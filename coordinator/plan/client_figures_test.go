@@ -15,25 +15,22 @@ func requestsOver(requests uint64, over time.Duration) *kringv1.LatencyCounts {
 	}
 }
 
-func TestClientsCountOnceBesideOlderNodes(t *testing.T) {
+func TestGoClientsCountOnce(t *testing.T) {
 	const interval = 200 * time.Millisecond
 	// A Go client sends 100 requests a second to two nodes, and reports all of them to the first.
 	first := &kringv1.HeartbeatRequest{Latency: requestsOver(10, interval), ClientCalls: requestsOver(20, interval)}
-	older := &kringv1.HeartbeatRequest{Latency: requestsOver(10, interval)}
-	upgraded := &kringv1.HeartbeatRequest{Latency: requestsOver(10, interval), ClientCalls: &kringv1.LatencyCounts{}}
+	second := &kringv1.HeartbeatRequest{Latency: requestsOver(10, interval), ClientCalls: &kringv1.LatencyCounts{}}
 	var f clientFigures
 	now := time.Unix(1000, 0)
-	for _, second := range []*kringv1.HeartbeatRequest{older, upgraded} {
-		for end := now.Add(10 * time.Second); now.Before(end); now = now.Add(interval) {
-			f.add(first, now)
-			f.add(second, now)
-			f.refresh(now)
-			if f.shown != nil {
-				require.InEpsilon(t, 100, f.shown.GetRequestsPerSecond(), 0.01)
-			}
+	for end := now.Add(10 * time.Second); now.Before(end); now = now.Add(interval) {
+		f.add(first, now)
+		f.add(second, now)
+		f.refresh(now)
+		if f.shown != nil {
+			require.InEpsilon(t, 100, f.shown.GetRequestsPerSecond(), 0.01)
 		}
-		require.NotNil(t, f.shown)
 	}
+	require.NotNil(t, f.shown)
 }
 
 func TestNewLeaderShowsNoBacklogAsARate(t *testing.T) {

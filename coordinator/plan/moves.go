@@ -241,10 +241,6 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 // Backups share that rate, and a continuous one must not fall behind just then. So a node that serves one is exempt.
 const preemptedRateDivisor = 8
 
-// These tell nodes that there are clients. Those of older releases also start snapshots so far apart, or give them
-// only so much of their time.
-const legacySnapshotIntervalMicros, legacyTimePermille = 16_000, 600
-
 // Limits returns the limits of moves for a node, or nil before the first Look.
 func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 	m.mu.Lock()
@@ -274,8 +270,7 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 		// Busy nodes get all slots, because their snapshots mostly wait for the disk and a processor.
 		slots := min(max(moves, repairs)/throttleBusyMinShare, 1)
 		limits.Transfers = max(uint32(float64(limits.Transfers)*slots), 1)
-		limits.TimePermille, limits.RepairTimePermille = legacyTimePermille, 2*legacyTimePermille
-		limits.FetchesApartMicros = legacySnapshotIntervalMicros
+		limits.TimePermille = 1 // there are clients
 		limits.Throttled = m.throttle.rateShare < 1
 	}
 	return limits

@@ -13,7 +13,7 @@ import (
 )
 
 // The sender of a move keeps its account (node/internal/account), and reports it in heartbeats. The progress, the remaining time and the
-// status all derive from it. A sender of an older release reports none. Then only the bytes that the joiner has received are known.
+// status all derive from it. Until its first report, only the bytes that the joiner has received are known.
 
 // minSignificantWriteRate is the rate from which writes count for the time of a move. It is half of the lowest rate limit.
 const minSignificantWriteRate = 32 << 10

@@ -113,7 +113,7 @@ func TestLimits(t *testing.T) {
 	require.EqualValues(t, state.DefaultNodeBytesPerSecond, l.BytesPerSecond)
 	require.EqualValues(t, state.DefaultNodeBytesPerSecond, l.RepairBytesPerSecond)
 	require.EqualValues(t, state.DefaultTransfersPerNode, l.Transfers)
-	require.Equal(t, []uint32{600, 1200}, []uint32{l.TimePermille, l.RepairTimePermille})
+	require.Positive(t, l.TimePermille, "there are clients")
 	require.False(t, l.Throttled)
 	require.Equal(t, []uint32{0}, l.Repairs)
 	require.Equal(t, []uint32{0}, m.Limits(table.Partitions[0].Joining[0].Node).Repairs, "the joiner uses that budget too")

@@ -27,7 +27,7 @@ type Cluster struct {
 	TableVersion          uint64          `json:"table_version"`
 	Settings              Settings        `json:"settings"`
 	MaxValueBytes         int64           `json:"max_value_bytes,omitempty"` // the limit of the gateway that answers
-	Level                 *Level          `json:"level,omitempty"`           // nil: no leader answered, or an older one
+	Level                 *Level          `json:"level,omitempty"`           // nil: no leader answered
 	Coordinators          *Count          `json:"coordinators,omitempty"`    // nil: none answered
 	Nodes                 Count           `json:"nodes"`
 	Gateways              *int            `json:"gateways,omitempty"`
@@ -215,7 +215,7 @@ type Report struct {
 	Started            time.Time `json:"started,omitzero"` // start of the process
 	HeartbeatMillisAgo uint64    `json:"heartbeat_ms_ago"`
 	GossipAlive        bool      `json:"gossip_alive"`
-	Down               *bool     `json:"down,omitempty"` // nil: an older member answers. Use Node.IsDown
+	Down               *bool     `json:"down,omitempty"` // use Node.IsDown
 	Suspect            bool      `json:"suspect"`        // no heartbeat for too long: may be down
 	Leaving            bool      `json:"leaving"`        // stopping
 	JoiningCopies      int       `json:"joining_copies"`

@@ -10,7 +10,7 @@ import (
 const silentAfterMillis = 3000
 
 // Describe sets Label, Note and WaitingCopies of each node that has no label, and Silent of each gateway. A gateway calls it for its
-// answers, and a client for those of an older gateway. c may be nil. The label is the first of these that applies:
+// answers. c may be nil. The label is the first of these that applies:
 //
 //   - "down"
 //   - "leaving": the node is stopping
@@ -38,16 +38,7 @@ func (m *Members) Describe(c *Cluster) {
 
 // IsDown reports whether the node has failed. State does not tell, because a draining node keeps its state.
 func (n *Node) IsDown() bool {
-	switch r := n.Report; {
-	case n.State == "down":
-		return true
-	case r == nil:
-		return false
-	case r.Down != nil:
-		return *r.Down
-	default: // the leader or the gateway is of an older release
-		return n.State == "draining" && r.Suspect && !r.GossipAlive
-	}
+	return n.State == "down" || n.Report != nil && n.Report.Down != nil && *n.Report.Down
 }
 
 // CopiesWait reports whether the joining copies of a node with this label wait. Otherwise they catch up.

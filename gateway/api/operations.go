@@ -180,7 +180,7 @@ type Plan struct {
 	Notes          []string  `json:"notes"`
 	Nodes          []Balance `json:"nodes"`
 	Moves          []Move    `json:"moves"`
-	Verdict        *Verdict  `json:"verdict,omitempty"` // nil: the leading coordinator is of an older release
+	Verdict        *Verdict  `json:"verdict,omitempty"`
 }
 
 // Verdict says whether an operation reaches its aim at the end of its plan.
@@ -240,7 +240,7 @@ type Guard struct {
 // Rebalance is the answer of RebalancePath: what moves now.
 type Rebalance struct {
 	Settings       Limits     `json:"settings"`
-	Chosen         *Limits    `json:"chosen,omitempty"` // the settings without defaults; absent: a member is of an older release
+	Chosen         *Limits    `json:"chosen,omitempty"` // the settings without defaults
 	MovesLeft      int        `json:"moves_left"`
 	BytesLeft      uint64     `json:"bytes_left"`
 	BytesPerSecond uint64     `json:"bytes_per_second"`

@@ -9,7 +9,7 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// clusterHeader names the cluster that a call is meant for. Older releases ignore it.
+// clusterHeader names the cluster that a call is meant for.
 const clusterHeader = "kring-cluster"
 
 // ForCluster marks the calls with the returned context as meant for one cluster. An empty ID means any cluster. A context
@@ -38,7 +38,7 @@ func NameCluster(own func() string) []grpc.DialOption {
 	}
 }
 
-// NamesCluster reports whether a call is meant for one cluster. Calls of older releases are not.
+// NamesCluster reports whether a call is meant for one cluster.
 func NamesCluster(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, clusterHeader)) > 0
 }

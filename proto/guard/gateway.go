@@ -7,10 +7,10 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// These headers say who counts the requests of a connection. Older releases ignore those that they do not know.
+// These headers say who counts the requests of a connection.
 const (
 	gatewayHeader   = "kring-gateway" // marks a gateway in a cluster without identities
-	reportingHeader = "kring-reports" // marks a Go client that calls ReportCalls
+	reportingHeader = "kring-reports" // without it, nodes of 0.13.0 count the requests of a Go client too
 )
 
 // header adds a header to every call and every stream of a connection.
@@ -45,9 +45,4 @@ func FromGateway(ctx context.Context) bool {
 // AsReportingClient returns the option that marks a connection as that of a Go client which reports its own calls.
 func AsReportingClient() grpc.DialOption {
 	return grpc.WithPerRPCCredentials(header{reportingHeader: "1"})
-}
-
-// FromReportingClient reports whether the caller has the option AsReportingClient.
-func FromReportingClient(ctx context.Context) bool {
-	return len(metadata.ValueFromIncomingContext(ctx, reportingHeader)) > 0
 }

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -51,9 +49,6 @@ func (c *Client) fetchBusy(ctx context.Context, m *ring.Member, req *kringv1.Get
 		return nil, kerr
 	}
 	resp, err := n.client.GetBusy(ctx, req)
-	if status.Code(err) == codes.Unimplemented {
-		return nil, kverr.Newf(kverr.UpgradeFirst, "the release of node %s does not report busy partitions and keys", m.Node)
-	}
 	if err != nil {
 		return nil, kverr.FromGRPC(err)
 	}

@@ -4,9 +4,6 @@ import (
 	"context"
 	"sync"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -53,8 +50,6 @@ func (c *Client) fetchCheckState(ctx context.Context, m *ring.Member, start bool
 		state, err = service.GetCheck(ctx, &kringv1.GetCheckRequest{})
 	}
 	switch other := state.GetReplica().GetNodeId(); {
-	case status.Code(err) == codes.Unimplemented:
-		return nil, kverr.Newf(kverr.UpgradeFirst, "the release of node %s has no background check", m.Node)
 	case err != nil:
 		return nil, kverr.FromGRPC(err)
 	case other != string(m.Node):

@@ -146,8 +146,6 @@ func (u *usageCall) request(ctx context.Context, id ring.NodeID, partitions []ui
 	switch code := status.Code(err); {
 	case err == nil:
 		return resp, nil
-	case code == codes.Unimplemented:
-		return nil, kverr.Newf(kverr.UpgradeFirst, "the release of node %s cannot measure keys: upgrade it", id)
 	case code == codes.DeadlineExceeded:
 		return nil, kverr.Newf(kverr.Unavailable, "node %s did not answer in time", id)
 	}

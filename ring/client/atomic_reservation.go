@@ -27,8 +27,7 @@ func NewReservation() Reservation { return Reservation(rand.Uint64() | 1) }
 // conditions. Reserve only after a conflict, as Update does.
 func Reserve(r Reservation) Option { return func(o *options) { o.reservation = r } }
 
-// ReserveLonger is Reserve for a caller that needs extra time between its read and its write. Nodes grant at most 500 ms, and
-// nodes of release 0.4.0 grant none.
+// ReserveLonger is Reserve for a caller that needs extra time between its read and its write. Nodes grant at most 500 ms.
 func ReserveLonger(r Reservation, extra time.Duration) Option {
 	return func(o *options) { o.reservation, o.extraReservationTime = r, min(max(extra, 0), time.Minute) }
 }

@@ -117,7 +117,7 @@ func (r *callReporter) report(ctx context.Context, timeout time.Duration) {
 		return
 	}
 	r.nodeIndex.Add(1)
-	// After a timeout, the node may have the report. An older node has counted the requests itself.
+	// After a timeout, the node may have the report.
 	if status.Code(err) == codes.Unavailable && r.failures.Add(1)%maxCallReportAttempts != 0 {
 		r.calls.Add(calls)
 		r.markDue()

@@ -118,8 +118,7 @@ func (c *Coordinators) clusterID() string {
 	return c.acceptedClusterID
 }
 
-// checkCluster returns WrongCluster if an answer is from another cluster. Coordinators of older releases do not check
-// that themselves.
+// checkCluster returns WrongCluster if an answer is from another cluster.
 func (c *Coordinators) checkCluster(id string) error {
 	if own := c.clusterID(); own != "" && id != "" && id != own {
 		return kverr.Newf(kverr.WrongCluster, "it belongs to cluster %s, not to %s", id, own)

@@ -300,14 +300,3 @@ func TestAnswersDoNotKeepOrShareFrames(t *testing.T) {
 	asked := AskedBy(IfVersion(0), WantExisted(), WithAttributes(Attributes{ContentType: "x"}))
 	require.Equal(t, Asked{Condition: Condition{IfAbsent: true}, Attributes: Attributes{ContentType: "x"}, WantExisted: true}, asked)
 }
-
-// TestBusyOfOlderNodes: a release that does not know the call must not look like a failed node.
-func TestBusyOfOlderNodes(t *testing.T) {
-	old, gone := startNode(t, "n1", echo), startNode(t, "n2", echo)
-	c := open(t, Config{}, startCoordinator(t, tableOf(1, old, gone)))
-	gone.server.Stop()
-	busy := c.Busy(t.Context(), 5)
-	require.Len(t, busy, 2)
-	requireCode(t, kverr.UpgradeFirst, busy[0].Err)
-	requireCode(t, kverr.Unavailable, busy[1].Err)
-}

@@ -207,8 +207,7 @@ func (d *detours) probePath(m *ring.Member, via *node, timeout time.Duration) bo
 	return probeEcho(ctx, conn)
 }
 
-// probeEcho makes a call with a large request and a large answer. A node of an older release refuses it, which counts as an
-// answer.
+// probeEcho makes a call with a large request and a large answer. A refusal counts as an answer.
 func probeEcho(ctx context.Context, conn grpc.ClientConnInterface) bool {
 	_, err := kringv1.NewRelayServiceClient(conn).Echo(ctx, &kringv1.EchoRequest{Padding: make([]byte, echoBytes)})
 	switch status.Code(err) {

@@ -21,7 +21,7 @@ const defaultLargeReadBytes = 256 << 10
 // largeReads is the state of a node's large answers.
 type largeReads struct {
 	// sizes has the sizes of recent large answers, each below a part of its read's hash. A repeated read so saves the
-	// first try. For the single keys of a node of an earlier release, which ignores the limit, it is the only sign.
+	// first try.
 	sizes [1024]atomic.Uint64
 }
 

@@ -21,8 +21,7 @@ const (
 //
 // A listing joins only a group that has not left. So the nodes read after the listing has begun, as its guarantees require.
 type scanBatcher struct {
-	timeout     time.Duration
-	unsupported atomic.Bool // a node runs a release that does not know shared requests
+	timeout time.Duration
 
 	mu            sync.Mutex
 	openGroup     *scanGroup      // it has not left; nil: none
@@ -49,9 +48,6 @@ type sharedScan struct {
 // join adds a listing to the next group, and returns its index there. sources are those of all routes, and listings has the part of
 // each. The group is nil if the listing must go alone.
 func (b *scanBatcher) join(sources []*scanSource, listings []*kringv1.ScanRequest_Listing) (g *scanGroup, index int) {
-	if b.unsupported.Load() {
-		return nil, 0
-	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if g = b.openGroup; g == nil || len(g.requests[0].listings) == maxListingsPerGroup {
@@ -104,7 +100,6 @@ func (b *scanBatcher) sendGroup(g *scanGroup, before <-chan struct{}) {
 func (b *scanBatcher) sendRequest(r *sharedScan) {
 	resp, err := r.node.scan(r.node.ctx, &kringv1.ScanRequest{
 		Partitions: r.partitions, TimeoutMillis: timeoutMillis(b.timeout), Listings: r.listings,
-		From: r.listings[0].GetFrom(), To: r.listings[0].GetTo(), Limit: 1, // an older release lists this
 	})
 	switch {
 	case err != nil:
@@ -116,8 +111,6 @@ func (b *scanBatcher) sendRequest(r *sharedScan) {
 		r.resp = resp
 	case len(resp.GetRefused()) > 0:
 		r.resp = &kringv1.ScanResponse{Refused: resp.GetRefused()}
-	default:
-		b.unsupported.Store(true)
 	}
 }
 

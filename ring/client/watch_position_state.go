@@ -13,8 +13,6 @@ import (
 // A position within the present state is a plain position, a dot, and in base64url:
 //
 //	1 if all keys are listed, otherwise 0; the last listed key; checksum of the plain position and these, 8 bytes
-//
-// Older releases take it for damaged, and begin again.
 const stateSeparator = "."
 
 // Partial reports whether p lies within the present state: the watch has not sent ChangeSynced yet.

@@ -106,7 +106,7 @@ func ToSettings(s *kringv1.Settings) ring.Settings {
 	}
 }
 
-// FromFence encodes f. The zero value becomes nil, because older releases stop at a field that they do not know.
+// FromFence encodes f. The zero value becomes nil.
 func FromFence(f ring.Fence) *kringv1.Fence {
 	if f == (ring.Fence{}) {
 		return nil

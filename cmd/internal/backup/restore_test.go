@@ -249,7 +249,9 @@ func TestWrongClocks(t *testing.T) {
 	}
 
 	refused := archive.ManifestName(ahead.Add(time.Millisecond))
-	require.Contains(t, string(to.files[refused]), `"format":2`, "an older release must not take the misdated backup for the newest")
+	const barrier = `{"format":2,"barrier":"the backups in this target were not taken in the order of their names"}`
+	to.files[refused] = []byte(barrier) // as earlier releases wrote it
+	require.Equal(t, "corrected", restored(time.Time{}))
 
 	_, err = Prune(t.Context(), c, to, quiet, Retention{Last: 2}, false)
 	require.NoError(t, err)

@@ -100,7 +100,7 @@ func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions
 	for _, l := range w.manifest.Losses {
 		o.Notify(fmt.Sprintf("warning: %s. Pruning keeps that moment, and standbys stop there. %s", l, l.Advice(t.String())))
 	}
-	before.AdjustBarriers(ctx, w.manifest.Moment, o.RunOptions)
+	before.RemoveBarriers(ctx, w.manifest.Moment, o.RunOptions)
 	err = r.cleanUp(ctx, w)
 	return &TakeResult{Summary: w.manifest.Summary(), Target: t.String(), HeldMicros: at.GetHeldMicros(), Deleted: r.deletedBackups}, err
 }

@@ -90,9 +90,6 @@ func (c *collector) listMembers(ctx context.Context) ([]Member, error) {
 	defer cancel()
 	var members []Member
 	if err := c.Gateway.JSON(ctx, membersPath, nil, &members); err != nil {
-		if p, ok := errors.AsType[*rest.Problem](err); ok && p.Status == http.StatusNotFound {
-			return nil, errors.New("this gateway runs an older release: name one of this release with --addr")
-		}
 		return nil, err
 	}
 	registered, err := c.Gateway.Members(ctx)

@@ -21,7 +21,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// TestCollectKeepsWhatItGets asks a gateway that has an odd name, no REST API, and a node of an older build.
+// TestCollectKeepsWhatItGets asks a gateway that has an odd name, no REST API, and a node that does not answer the call.
 func TestCollectKeepsWhatItGets(t *testing.T) {
 	mux := http.NewServeMux()
 	server := httptest.NewServer(mux)
@@ -32,14 +32,14 @@ func TestCollectKeepsWhatItGets(t *testing.T) {
 	config := Config{Gateway: client, Timeout: time.Minute, Progress: func(string) {}}
 	var b bytes.Buffer
 	_, err = Collect(t.Context(), &b, config)
-	require.ErrorContains(t, err, "older release")
+	require.Error(t, err)
 
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	older, served := grpc.NewServer(), make(chan error)
-	go func() { served <- older.Serve(listener) }()
+	bare, served := grpc.NewServer(), make(chan error)
+	go func() { served <- bare.Serve(listener) }()
 	defer func() {
-		older.Stop()
+		bare.Stop()
 		require.NoError(t, <-served)
 	}()
 	self := Member{Role: "gateway", ID: "../g1"}
@@ -54,7 +54,7 @@ func TestCollectKeepsWhatItGets(t *testing.T) {
 	summary, err := Collect(t.Context(), &b, config)
 	require.NoError(t, err)
 	require.Equal(t, []int{2, 1}, []int{summary.Members, summary.Answered})
-	require.Regexp(t, `node/n1: .*older build(?s:.*)status.json: `, strings.Join(summary.Missing, "\n"))
+	require.Regexp(t, `node/n1: .*unknown service(?s:.*)status.json: `, strings.Join(summary.Missing, "\n"))
 	archive, err := zip.NewReader(bytes.NewReader(b.Bytes()), int64(b.Len()))
 	require.NoError(t, err)
 	require.Equal(t, "kring-debug/gateway/_._g1/goroutines.txt", archive.File[0].Name)

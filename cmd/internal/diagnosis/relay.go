@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/proto/codec"
@@ -90,13 +88,7 @@ func (r *Relay) fetchReport(ctx context.Context, name string, req *kringv1.GetDi
 		return nil, err
 	}
 	report, err := kringv1.NewDiagnosisServiceClient(conn).GetDiagnosis(ctx, req)
-	// The call only reads, and must work while a member is down. So it does not wait for a cluster level.
-	if status.Code(err) == codes.Unimplemented {
-		err = errors.New("it runs an older build: upgrade it")
-	} else if err != nil {
-		err = kverr.FromGRPC(err)
-	}
-	return report, errors.Join(err, conn.Close())
+	return report, errors.Join(kverr.FromGRPC(err), conn.Close())
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {

@@ -202,9 +202,6 @@ func postControl(ctx context.Context, state *DevState, path string) (a controlRe
 		return a, fmt.Errorf("the cluster in %s does not answer: %w", state.Data, err)
 	}
 	defer response.Body.Close()
-	if response.StatusCode == http.StatusNotFound {
-		return a, fmt.Errorf("the cluster in %s runs an older release: start it again with this one", state.Data)
-	}
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxResponseBytes)).Decode(&a); err != nil {
 		return a, fmt.Errorf("the cluster in %s answered %s: %w", state.Data, response.Status, err)
 	}

@@ -22,8 +22,8 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// ErrOlderGateway means that the gateway does not know a call of backups.
-var ErrOlderGateway = errors.New("the gateway runs an older release, which lacks this part of backups: upgrade the cluster")
+// errOlderGateway means that the gateway does not know a call of backups.
+var errOlderGateway = errors.New("the gateway runs an older release, which lacks this part of backups: upgrade the cluster")
 
 // BackupClient has the calls of backups and restores. Each may be repeated, so it retries, with one gateway after the other.
 type BackupClient struct {
@@ -94,10 +94,10 @@ func (b *BackupClient) RaiseVersions(ctx context.Context, req *kringv1.RaiseVers
 
 // HasKeys reports whether a key of a user begins with prefix. The gateways' own keys do not count.
 func (b *BackupClient) HasKeys(ctx context.Context, prefix []byte) (bool, error) {
-	if occupied, err := b.HasKeysAfterFence(ctx, prefix, 0); !errors.Is(err, ErrOlderGateway) {
+	if occupied, err := b.HasKeysAfterFence(ctx, prefix, 0); !errors.Is(err, errOlderGateway) {
 		return occupied, err
 	}
-	first, err := b.firstKey(ctx, prefix, "") // beside a gateway of an older release, no range is closed
+	first, err := b.firstKey(ctx, prefix, "") // beside a gateway of 0.13.0, no range is closed
 	if err == nil && first >= ownkeys.RangeStart && first < ownkeys.RangeEnd {
 		first, err = b.firstKey(ctx, prefix, ownkeys.RangeEnd)
 	}
@@ -153,13 +153,10 @@ func (b *BackupClient) SetLimits(ctx context.Context, limits api.Limits) error {
 	})
 }
 
-// Tokens returns the tokens with their hashes; nil: none was ever made. Only then does it succeed with an older gateway.
+// Tokens returns the tokens with their hashes; nil: none was ever made.
 func (b *BackupClient) Tokens(ctx context.Context) (*kringv1.AccessList, error) {
 	resp := new(kringv1.ListTokensResponse)
 	err := b.post(ctx, api.BackupTokensPath, new(kringv1.ListTokensRequest), resp)
-	if tokens := new(api.Tokens); errors.Is(err, ErrOlderGateway) && b.get(ctx, api.TokensPath, tokens) == nil && tokens.Open {
-		return nil, nil
-	}
 	return resp.GetList(), err
 }
 
@@ -251,7 +248,7 @@ func (b *BackupClient) retry(ctx context.Context, attempt func(context.Context, 
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case p != nil && p.Code == "no_route":
-			return ErrOlderGateway
+			return errOlderGateway
 		case p != nil && p.Status == http.StatusUnauthorized && time.Now().Before(end) && b.renewToken(token):
 			continue
 		case p != nil && !p.Retryable && (p.Code != "" || p.Status < http.StatusInternalServerError):

@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/role/restoring"
@@ -99,7 +98,7 @@ func (c *Client) Export(ctx context.Context, prefix []byte, onLine func(line []b
 	var reason error // It says why the export has not advanced since its last line.
 	for restarts := 0; ; {
 		last, sure, err := c.exportOnce(ctx, query, onLine)
-		if err == nil && (sure || last == nil && !query.Has("summary")) {
+		if err == nil && sure {
 			return nil
 		}
 		if err == nil && last == nil {
@@ -133,10 +132,6 @@ func (c *Client) Export(ctx context.Context, prefix []byte, onLine func(line []b
 			continue
 		}
 		p, answered := errors.AsType[*Problem](err)
-		if answered && query.Has("summary") && strings.Contains(p.Detail, `parameter "summary"`) {
-			query.Del("summary") // Release 0.2.0 does not know it. An answer without keys then ends the export.
-			continue
-		}
 		// A restore may take hours, or wait for an operator.
 		if answered && (!p.Retryable || p.Detail == restoring.ErrClosed.Message) || !shouldRetry() {
 			return interruptedAfter(ctx, err)

@@ -3,7 +3,6 @@ package rest
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
 
@@ -28,9 +27,6 @@ func (c *Client) changeDefaultTTL(ctx context.Context, method string, query url.
 func (b *BackupClient) DefaultTTLs(ctx context.Context) ([]api.DefaultTTL, error) {
 	all := api.DefaultTTLs{Rules: []api.DefaultTTL{}}
 	err := b.get(ctx, api.DefaultTTLsPath, &all)
-	if errors.Is(err, ErrOlderGateway) { // its release has no default TTLs
-		err = nil
-	}
 	return all.Rules, err
 }
 

@@ -16,8 +16,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// ExportClient has the calls of backups that an export needs. They need only the right to read one prefix. Answers of
-// earlier releases also have other keys.
+// ExportClient has the calls of backups that an export needs. They need only the right to read one prefix.
 type ExportClient struct {
 	backups *BackupClient
 	prefix  []byte

@@ -3,7 +3,6 @@ package rest
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -108,7 +107,7 @@ func (c *Client) Touch(ctx context.Context, key []byte, ttl time.Duration, m Mut
 		query.Set("ttl", ttl.String())
 	}
 	answer, _, err := c.doAndReadBody(ctx, Request{Method: http.MethodPatch, Path: KeyPath(key), Query: query, Header: m.header()})
-	return answer, explainMethod(err)
+	return answer, err
 }
 
 // DeletePrefix deletes the keys that begin with prefix, and returns their number. It calls progress with each number that
@@ -119,7 +118,7 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix []byte, progress func(
 		Header: http.Header{"Accept": {"application/x-ndjson"}},
 	})
 	if err != nil {
-		return 0, explainMethod(err)
+		return 0, err
 	}
 	defer response.Body.Close()
 	var line api.Deleted
@@ -140,14 +139,6 @@ type incompleteError string
 
 func (e incompleteError) Error() string { return string(e) }
 func (e incompleteError) Unwrap() error { return ErrOutcomeUnknown }
-
-// explainMethod explains the refusal of a gateway whose release lacks a method.
-func explainMethod(err error) error {
-	if p, ok := errors.AsType[*Problem](err); ok && p.Code == "method_not_allowed" {
-		p.Detail = "the gateway runs an older release without this call: upgrade it"
-	}
-	return err
-}
 
 // Get returns the value of key as KeyResult.Body, which the caller must close.
 func (c *Client) Get(ctx context.Context, key []byte) (KeyResult, error) {

@@ -16,7 +16,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
-	"net/textproto"
 	"net/url"
 	"os"
 	"strconv"
@@ -250,11 +249,7 @@ func (c *Client) send(ctx context.Context, base *url.URL, r Request) (response *
 		body = bytes.NewReader(r.Body)
 	}
 	var got atomic.Bool
-	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { got.Store(true) },
-		// Gateways of release 0.12.0 report progress with the status 102.
-		Got1xxResponse: func(int, textproto.MIMEHeader) error { progress.Report(ctx); return nil },
-	})
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { got.Store(true) }})
 	request, err := http.NewRequestWithContext(traced, r.Method, target, body)
 	if err != nil {
 		return nil, false, err

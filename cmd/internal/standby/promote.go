@@ -20,7 +20,8 @@ import (
 const (
 	maxPromotionAttempts = 3               // each outlasts a failover
 	leaseReleaseTimeout  = 5 * time.Second // applies after a promotion has failed
-	// readOnlyProofTimeout is how long a promotion waits for a sign that its source is still read-only. Older releases give one every 15 s.
+	// readOnlyProofTimeout is how long a promotion waits for a sign that its source is still read-only. A source of an
+	// older release gives one every 15 s.
 	readOnlyProofTimeout = 20 * time.Second
 )
 

@@ -3,6 +3,7 @@ package top
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -216,3 +217,19 @@ func many(t testing.TB) *Snapshot {
 	s.Rebalance.Value.MovesLeft = 20
 	return s
 }
+
+// labelled returns s with the labels that a gateway gives to members.
+func labelled(s *Snapshot) *Snapshot {
+	if s.Members.Value == nil {
+		return s
+	}
+	out, members := *s, *s.Members.Value
+	members.Nodes, members.Gateways = slices.Clone(members.Nodes), slices.Clone(members.Gateways)
+	members.Describe(s.Cluster.Value)
+	out.Members.Value = &members
+	return &out
+}
+
+func viewOf(s *Snapshot, o Options) string { return View(labelled(s), o) }
+
+func plainOf(s *Snapshot, after uint64) string { return Plain(labelled(s), after) }

@@ -35,7 +35,7 @@ func TestLongNamesCostNoColumnsWhereThereIsRoom(t *testing.T) {
 	var long Snapshot
 	require.NoError(t, json.Unmarshal(regexp.MustCompile(`\bn(\d)\b`).ReplaceAll(text, []byte("prod-kring-node-1$1")), &long))
 	view := func(s *Snapshot, width int) string {
-		return View(s, Options{Width: width, Height: 24, Location: time.UTC})
+		return viewOf(s, Options{Width: width, Height: 24, Location: time.UTC})
 	}
 	golden(t, "long-names-80x24", view(&long, 80)+"\n")
 
@@ -51,5 +51,5 @@ func TestTheWorstNodeComesFirst(t *testing.T) {
 	for i := range 12 {
 		s.Members.Value.Nodes[i].Sidelined = true
 	}
-	assert.Regexp(t, `(?m)^NODE .*\nn18 +down.*\nn1 +sidelined`, View(s, Options{Width: 80, Height: 24}))
+	assert.Regexp(t, `(?m)^NODE .*\nn18 +down.*\nn1 +sidelined`, viewOf(s, Options{Width: 80, Height: 24}))
 }

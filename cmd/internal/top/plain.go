@@ -15,7 +15,6 @@ import (
 // Plain returns s as lines for a log or a pipe. The first word of every line names its subject, and there are no
 // drawings. Plain includes the events with an ID above after.
 func Plain(s *Snapshot, after uint64) string {
-	s = s.withNodeLabels()
 	var b strings.Builder
 	add := func(format string, args ...any) {
 		fmt.Fprintln(&b, strings.TrimRight(fmt.Sprintf(format, args...), " "))

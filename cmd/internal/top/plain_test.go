@@ -12,9 +12,9 @@ import (
 
 func TestPlainLines(t *testing.T) {
 	for name, make := range fixtures {
-		golden(t, "plain-"+name, Plain(make(t), 768))
+		golden(t, "plain-"+name, plainOf(make(t), 768))
 	}
-	for line := range strings.Lines(Plain(failing(t), 0)) {
+	for line := range strings.Lines(plainOf(failing(t), 0)) {
 		require.NotContains(t, line, "\x1b", "nothing of a terminal")
 	}
 }

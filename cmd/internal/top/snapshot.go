@@ -69,18 +69,6 @@ type Snapshot struct {
 	EventsError string
 }
 
-// withNodeLabels returns s with a label for each node, which older gateways do not send.
-func (s *Snapshot) withNodeLabels() *Snapshot {
-	if s.Members.Value == nil {
-		return s
-	}
-	out, members := *s, *s.Members.Value
-	members.Nodes, members.Gateways = slices.Clone(members.Nodes), slices.Clone(members.Gateways)
-	members.Describe(s.Cluster.Value)
-	out.Members.Value = &members
-	return &out
-}
-
 // groupedOperations returns the operations, with one entry for nodes that join together.
 func (s *Snapshot) groupedOperations() []api.Operation {
 	if s.Operations.Value == nil {

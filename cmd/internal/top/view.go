@@ -27,7 +27,6 @@ const (
 
 // View returns s as a screen: at most Height lines of at most Width cells, without a newline at the end.
 func View(s *Snapshot, o Options) string {
-	s = s.withNodeLabels()
 	if o.Location == nil {
 		o.Location = time.Local
 	}

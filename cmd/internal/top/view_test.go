@@ -47,7 +47,7 @@ func TestPictures(t *testing.T) {
 	for name, make := range fixtures {
 		for _, size := range [][2]int{{80, 24}, {120, 40}, {60, 20}} {
 			t.Run(fmt.Sprintf("%s-%dx%d", name, size[0], size[1]), func(t *testing.T) {
-				text := View(make(t), Options{Width: size[0], Height: size[1], Location: time.UTC})
+				text := viewOf(make(t), Options{Width: size[0], Height: size[1], Location: time.UTC})
 				requireFits(t, text, size[0], size[1])
 				require.Len(t, strings.Split(text, "\n"), size[1], "the foot is at the foot")
 				golden(t, fmt.Sprintf("%s-%dx%d", name, size[0], size[1]), text+"\n")
@@ -57,8 +57,8 @@ func TestPictures(t *testing.T) {
 }
 
 func TestHelpAndPrompt(t *testing.T) {
-	golden(t, "help-80x24", View(healthy(t), Options{Width: 80, Height: 24, Location: time.UTC, Help: true})+"\n")
-	text := View(healthy(t), Options{Width: 80, Height: 24, Location: time.UTC, Prompt: "Pause? y/n\x1b[2J"})
+	golden(t, "help-80x24", viewOf(healthy(t), Options{Width: 80, Height: 24, Location: time.UTC, Help: true})+"\n")
+	text := viewOf(healthy(t), Options{Width: 80, Height: 24, Location: time.UTC, Prompt: "Pause? y/n\x1b[2J"})
 	require.True(t, strings.HasSuffix(text, "\nPause? y/n?[2J"), text)
 }
 
@@ -66,9 +66,9 @@ func TestHelpAndPrompt(t *testing.T) {
 func TestColoursChangeNothingElse(t *testing.T) {
 	for name, make := range fixtures {
 		o := Options{Width: 80, Height: 24, Location: time.UTC}
-		bare := View(make(t), o)
+		bare := viewOf(make(t), o)
 		o.Colour = true
-		coloured := View(make(t), o)
+		coloured := viewOf(make(t), o)
 		require.Contains(t, coloured, "\x1b[", name)
 		var lines []string
 		for l := range strings.SplitSeq(ansi.Strip(coloured), "\n") {
@@ -79,11 +79,11 @@ func TestColoursChangeNothingElse(t *testing.T) {
 }
 
 func TestASCII(t *testing.T) {
-	text := View(joining(t), Options{Width: 100, Height: 30, Location: time.UTC, ASCII: true})
+	text := viewOf(joining(t), Options{Width: 100, Height: 30, Location: time.UTC, ASCII: true})
 	for _, r := range text {
 		require.Less(t, r, rune(0x80), "%q in\n%s", r, text)
 	}
-	wide := View(joining(t), Options{Width: 100, Height: 30, Location: time.UTC})
+	wide := viewOf(joining(t), Options{Width: 100, Height: 30, Location: time.UTC})
 	require.Equal(t, ansi.StringWidthWc(wide), ansi.StringWidthWc(text))
 }
 
@@ -108,7 +108,7 @@ func TestAnySizeFits(t *testing.T) {
 		if len(s.Events) > 0 {
 			s.Events[len(s.Events)-1].Text = rapid.String().Draw(r, "event")
 		}
-		requireFits(r, View(s, o), max(o.Width, 1), max(o.Height, 1))
+		requireFits(r, viewOf(s, o), max(o.Width, 1), max(o.Height, 1))
 	})
 }
 
@@ -168,7 +168,7 @@ func TestWhatChangesComesFirst(t *testing.T) {
 		for _, kind := range []string{"clock", "disk_low", "level"} {
 			s.Cluster.Value.Concerns = append(s.Cluster.Value.Concerns, api.Concern{Kind: kind, Reason: "about " + kind})
 		}
-		text := View(s, Options{Width: 80, Height: 24, Location: time.UTC})
+		text := viewOf(s, Options{Width: 80, Height: 24, Location: time.UTC})
 		for _, want := range []string{
 			`read-only`, `warning about clock`, `disk_low, level`, `p99 6.90 ms`, `Limited by n2, which is busy`, `p pause`,
 			`join ` + name(2) + ` ` + name(1) + ` ` + name(0) + ` +running.* 75% +253 of 1012.* 1m35s\nNODE`,
@@ -176,7 +176,7 @@ func TestWhatChangesComesFirst(t *testing.T) {
 		} {
 			require.Regexp(t, want, text)
 		}
-		require.Contains(t, Plain(s, 0), "warning about level\n")
+		require.Contains(t, plainOf(s, 0), "warning about level\n")
 	}
 }
 
@@ -184,12 +184,12 @@ func TestWhatChangesComesFirst(t *testing.T) {
 func TestMembersThatDoNotRespond(t *testing.T) {
 	s := healthy(t)
 	o := Options{Width: 160, Height: 40, Location: time.UTC}
-	require.NotContains(t, View(s, o), "not responding")
-	require.NotContains(t, View(s, o), "ERRORS/S")
+	require.NotContains(t, viewOf(s, o), "not responding")
+	require.NotContains(t, viewOf(s, o), "ERRORS/S")
 	s.Members.Value.Coordinators[2].Alive = false
 	s.Members.Value.Gateways = []api.Gateway{{ID: "g1", HeartbeatMillisAgo: 100}, {ID: "g2", HeartbeatMillisAgo: 9000}}
 	s.Members.Value.Nodes[1].Report.Load.ErrorsPerSecond = 12
-	require.Contains(t, View(s, o), "not responding: c3, g2")
-	require.Contains(t, View(s, o), "ERRORS/S")
-	require.Contains(t, Plain(s, 0), "errors/s 12")
+	require.Contains(t, viewOf(s, o), "not responding: c3, g2")
+	require.Contains(t, viewOf(s, o), "ERRORS/S")
+	require.Contains(t, plainOf(s, 0), "errors/s 12")
 }

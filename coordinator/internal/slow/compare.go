@@ -145,7 +145,7 @@ func newComparison(e reportsByNode, t *ring.Table, copies map[ring.NodeID]int, n
 func (c *comparison) diagnoseNode(id ring.NodeID) *diagnosis {
 	own := c.reports[id]
 	if own == nil {
-		return nil // it runs an older release, or has just started: nothing says whether it is merely busy
+		return nil // it has just started: nothing says whether it is merely busy
 	}
 	size := float64(c.copies[id]) / c.medianCopies
 	traffic := (own.requestRate.mean(latestReports, false) + requestRateSmoothing) / (c.medianRequestRate + requestRateSmoothing)

@@ -43,8 +43,8 @@ func TestClusterNamesClashes(t *testing.T) {
 func TestAllAnswersAgreeOnWhoIsDown(t *testing.T) {
 	draining := &kringv1.Member{NodeId: "n1", State: kringv1.MemberState_MEMBER_STATE_DRAINING}
 	for want, nodes := range map[string][]*kringv1.NodeInfo{
-		"down":     {{Down: new(true), Suspect: true, GossipAlive: true}, {Suspect: true}}, // the second leader is of an older release
-		"suspect":  {{Down: new(false), Suspect: true}, {Suspect: true, GossipAlive: true}},
+		"down":     {{Down: new(true), Suspect: true, GossipAlive: true}},
+		"suspect":  {{Down: new(false), Suspect: true}},
 		"draining": {{Down: new(false), GossipAlive: true}},
 	} {
 		for _, n := range nodes {

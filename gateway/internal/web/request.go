@@ -113,7 +113,7 @@ func setAttributes(h http.Header, a *client.Attributes) {
 	}
 }
 
-// printable replaces control characters with spaces. Members of older releases accepted them, and strict clients refuse an
+// printable replaces control characters with spaces. Older releases have stored them, and strict clients refuse an
 // answer that has one in its header.
 func printable(value string) string {
 	isControl := func(c byte) bool { return c < ' ' && c != '\t' || c == 0x7f }

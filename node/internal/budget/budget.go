@@ -133,8 +133,7 @@ func (b *Budget) MaxConcurrentSnapshots() int {
 
 // HasClients reports whether the coordinators pace moves for the sake of clients.
 func (b *Budget) HasClients() bool {
-	limits := b.limits()
-	return limits.GetTimePermille() > 0 || limits.GetFetchesApartMicros() > 0
+	return b.limits().GetTimePermille() > 0
 }
 
 // ThrottledRate returns the bytes a second of moves while the throttle lowers them, or 0.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/node/internal/pacer"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -214,20 +213,8 @@ func TestWithoutClientsNothingPauses(t *testing.T) {
 	})
 }
 
-// A leader of an older release has another field to say that there are clients.
-func TestLimitsOfAnOlderLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := New(pacer.New())
-		b.SetLimits(&kringv1.TransferLimits{FetchesApartMicros: 16_000})
-		require.Equal(t, movecost.BusyChunkBytes, b.NextChunkBytes(1))
-		require.True(t, b.HasClients())
-		b.Yield(t.Context(), 1, 1, 100, 0)
-		require.EqualValues(t, chunkPause.Microseconds(), b.Times().GetYieldMicros())
-	})
-}
-
 func TestRereplicationsHaveLargerChunks(t *testing.T) {
 	b := New(pacer.New())
-	b.SetLimits(&kringv1.TransferLimits{TimePermille: 600, RepairTimePermille: 1200, Repairs: []uint32{4}})
+	b.SetLimits(&kringv1.TransferLimits{TimePermille: 600, Repairs: []uint32{4}})
 	require.Greater(t, b.NextChunkBytes(4), b.NextChunkBytes(0))
 }

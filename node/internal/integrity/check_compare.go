@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/flow"
@@ -151,7 +149,7 @@ func (c *Checker) checkRange(ctx context.Context, peers *peerConnections, id rin
 			return result, ctx.Err()
 		}
 		peerRepairing := kverr.As(kverr.FromGRPC(failure)).RetryAfter > 0 && time.Since(began) < strayRepairStuckTimeout // the other replica repairs its copy
-		if attempt >= compareAttempts && !peerRepairing || status.Code(failure) == codes.Unimplemented {
+		if attempt >= compareAttempts && !peerRepairing {
 			c.node.Log.Debug("a range of keys was not compared", "partition", id, "error", failure)
 			return result, nil
 		}

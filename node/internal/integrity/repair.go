@@ -180,7 +180,7 @@ func (r *Repairer) awaitRepairs(ctx context.Context) error {
 func (r *Repairer) needsEmptyStore() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.tablesDamagedSince.IsZero() && (errors.Is(r.lastErr, repair.ErrTooLarge) || errors.Is(r.lastErr, repair.ErrOldRelease)) {
+	if !r.tablesDamagedSince.IsZero() && errors.Is(r.lastErr, repair.ErrTooLarge) {
 		return r.lastErr
 	}
 	return r.overdueError()

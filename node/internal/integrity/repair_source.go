@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kringdb/kring/node/internal/repair"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -64,8 +62,6 @@ func (s *repairSource) call(ctx context.Context, m *ring.Member, f func(context.
 	return err
 }
 
-func isOldRelease(err error) bool { return status.Code(err) == codes.Unimplemented }
-
 // Value asks the in-sync replicas first. Then it asks all other nodes, because a joiner or a stray copy may have the version.
 func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error) {
 	t, self := s.node.Table(), s.node.Self()
@@ -88,8 +84,6 @@ func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error
 		case err == nil || kverr.CodeOf(kverr.FromGRPC(err)) == kverr.Corrupt:
 			open = slices.DeleteFunc(open, func(r ring.Replica) bool { return r == m.Replica() })
 		case !p.IsInSync(m.Replica()):
-		case isOldRelease(err):
-			failures = append(failures, fmt.Errorf("%s runs a release that serves no repairs: upgrade it", m.Node))
 		default:
 			failures = append(failures, fmt.Errorf("%s: %w", m.Node, kverr.FromGRPC(err)))
 		}
@@ -134,20 +128,13 @@ func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.P
 	}
 	self := s.node.Self()
 	others, stray := othersInSync(t, p, self), isStray(p, self)
-	failure, old := errors.New("no other replica is in sync"), 0
+	failure := errors.New("no other replica is in sync")
 	for _, m := range others {
 		page, err = s.rangeFrom(ctx, m, r, stray)
-		switch {
-		case err == nil || errors.Is(err, errStray):
+		if err == nil || errors.Is(err, errStray) {
 			return page, err
-		case isOldRelease(err):
-			old++
-		default:
-			failure = fmt.Errorf("%s: %w", m.Node, kverr.FromGRPC(err))
 		}
-	}
-	if old > 0 && old == len(others) {
-		return page, repair.ErrOldRelease
+		failure = fmt.Errorf("%s: %w", m.Node, kverr.FromGRPC(err))
 	}
 	return page, failure
 }

@@ -23,7 +23,7 @@ func TestWhenANodeAsksForAnEmptyStore(t *testing.T) {
 	}{
 		{"a table, for a moment", repair.Report{Pending: 1, DamagedTables: 1}, down, time.Second, false},
 		{"a table, for long", repair.Report{Pending: 1, DamagedTables: 1}, down, replaceStoreAfter, true},
-		{"a table beside older releases", repair.Report{Pending: 1, DamagedTables: 1}, repair.ErrOldRelease, 0, true},
+		{"a table that is too large", repair.Report{Pending: 1, DamagedTables: 1}, repair.ErrTooLarge, 0, true},
 		{"a value, for long", repair.Report{Pending: 1}, down, time.Hour, false},
 		{"a lost value", repair.Report{LostValues: 1}, repair.ErrLost, time.Hour, false},
 	} {

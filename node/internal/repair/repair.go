@@ -22,8 +22,6 @@ var (
 	ErrLost = errors.New("no replica has an intact copy")
 	// ErrTooLarge means that a damaged piece is too large to be repaired while the store is in use.
 	ErrTooLarge = errors.New("the damaged piece is too large for a repair in place")
-	// ErrOldRelease means that all other in-sync replicas run a release that cannot send a range of records.
-	ErrOldRelease = errors.New("the other replicas run an older release")
 )
 
 // Store is a store that can repair itself.

@@ -32,7 +32,7 @@ type Token struct {
 	ExpiresUnixMillis int64                  `protobuf:"varint,6,opt,name=expires_unix_millis,json=expiresUnixMillis,proto3" json:"expires_unix_millis,omitempty"` // 0: never
 	RequestsPerSecond uint32                 `protobuf:"varint,7,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"` // at each gateway and node; 0: no limit
 	CreatedUnixMillis int64                  `protobuf:"varint,8,opt,name=created_unix_millis,json=createdUnixMillis,proto3" json:"created_unix_millis,omitempty"`
-	Copied            bool                   `protobuf:"varint,9,opt,name=copied,proto3" json:"copied,omitempty"` // from the source of a standby, which may change or revoke it. Only coordinators set this, from cluster level 10 on
+	Copied            bool                   `protobuf:"varint,9,opt,name=copied,proto3" json:"copied,omitempty"` // from the source of a standby, which may change or revoke it. Only coordinators set this
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -134,7 +134,7 @@ type AccessList struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // rises with every change; 0: no token was ever made, and everyone may do everything
 	Tokens  []*Token               `protobuf:"bytes,2,rep,name=tokens,proto3" json:"tokens,omitempty"`    // sorted by name
-	// The next fields are those of a standby, from cluster level 10 on. They are part of the list, so that the nodes keep them too.
+	// The next fields are those of a standby. They are part of the list, so that the nodes keep them too.
 	Revoked          []*Token `protobuf:"bytes,3,rep,name=revoked,proto3" json:"revoked,omitempty"`                                              // at the standby, which never copies them again; only names and hashes
 	SourceUnixMillis int64    `protobuf:"varint,4,opt,name=source_unix_millis,json=sourceUnixMillis,proto3" json:"source_unix_millis,omitempty"` // when the source had the copied tokens
 	unknownFields    protoimpl.UnknownFields

@@ -75,7 +75,7 @@ type HoldWritesRequest struct {
 	Hold   uint64                 `protobuf:"fixed64,1,opt,name=hold,proto3" json:"hold,omitempty"`    // random, not 0
 	Millis uint32                 `protobuf:"varint,2,opt,name=millis,proto3" json:"millis,omitempty"` // the hold ends after this time, at most 1,000
 	// Hold only the decisions of transactions over several partitions, and answer when all earlier ones are complete. A
-	// second call with the same hold then holds the writes. From cluster level 6 on.
+	// second call with the same hold then holds the writes.
 	Decisions     bool `protobuf:"varint,3,opt,name=decisions,proto3" json:"decisions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -224,7 +224,7 @@ func (x *GetPositionsRequest) GetStream() bool {
 type BackupPositionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Exact         bool                   `protobuf:"varint,1,opt,name=exact,proto3" json:"exact,omitempty"`   // all positions are of one moment
-	Stream        bool                   `protobuf:"varint,2,opt,name=stream,proto3" json:"stream,omitempty"` // the caller asks every second, so nodes keep no additional log for it; from cluster level 8 on
+	Stream        bool                   `protobuf:"varint,2,opt,name=stream,proto3" json:"stream,omitempty"` // the caller asks every second, so nodes keep no additional log for it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -281,7 +281,7 @@ type BackupPositions struct {
 	HeldMicros    uint64                 `protobuf:"varint,4,opt,name=held_micros,json=heldMicros,proto3" json:"held_micros,omitempty"`            // how long writes were held
 	ReadOnlyFence uint64                 `protobuf:"varint,5,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // from a gateway: the number of the fence, if the cluster was read-only before the call; 0: it was not
 	Standby       *StandbyCut            `protobuf:"bytes,6,opt,name=standby,proto3" json:"standby,omitempty"`                                     // from a gateway, for exact positions; absent: the cluster is no standby
-	Disks         []*DiskHistory         `protobuf:"bytes,7,rep,name=disks,proto3" json:"disks,omitempty"`                                         // of the nodes that have answered; older nodes and gateways send none
+	Disks         []*DiskHistory         `protobuf:"bytes,7,rep,name=disks,proto3" json:"disks,omitempty"`                                         // of the nodes that have answered
 	Restoring     []byte                 `protobuf:"bytes,16,opt,name=restoring,proto3" json:"restoring,omitempty"`                                // from a gateway, for exact positions: Fence.restoring
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1408,9 +1408,9 @@ type BackupNotes struct {
 	ClusterId        string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`                         // from a gateway
 	StreamUnixMillis int64                  `protobuf:"varint,4,opt,name=stream_unix_millis,json=streamUnixMillis,proto3" json:"stream_unix_millis,omitempty"` // the newest moment that all streams have saved; 0: no stream is expected
 	Streams          []*StreamNote          `protobuf:"bytes,5,rep,name=streams,proto3" json:"streams,omitempty"`                                              // from cluster level 9 on; empty unless a stream has named its target
-	Losses           []*LossNote            `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`                                                // from cluster level 12 on
-	Fence            uint64                 `protobuf:"varint,7,opt,name=fence,proto3" json:"fence,omitempty"`                                                 // only in the answer of NoteBackup: the number of the fence after the request
-	UsedTargets      []uint64               `protobuf:"fixed64,8,rep,packed,name=used_targets,json=usedTargets,proto3" json:"used_targets,omitempty"`          // the newest values of NoteBackupRequest.target_hash, oldest first
+	Losses           []*LossNote            `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`
+	Fence            uint64                 `protobuf:"varint,7,opt,name=fence,proto3" json:"fence,omitempty"`                                        // only in the answer of NoteBackup: the number of the fence after the request
+	UsedTargets      []uint64               `protobuf:"fixed64,8,rep,packed,name=used_targets,json=usedTargets,proto3" json:"used_targets,omitempty"` // the newest values of NoteBackupRequest.target_hash, oldest first
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1631,7 +1631,7 @@ type RestoreNote struct {
 	Done             uint32                 `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`                                                   // partitions of the backup that are restored, from the first one on
 	Partitions       uint32                 `protobuf:"varint,5,opt,name=partitions,proto3" json:"partitions,omitempty"`                                       // of the backup
 	NotedUnixMillis  int64                  `protobuf:"varint,6,opt,name=noted_unix_millis,json=notedUnixMillis,proto3" json:"noted_unix_millis,omitempty"`    // set by the coordinators
-	Inherited        bool                   `protobuf:"varint,7,opt,name=inherited,proto3" json:"inherited,omitempty"`                                         // the coordinators have it from their backup, so the restore may have ended; from cluster level 11 on
+	Inherited        bool                   `protobuf:"varint,7,opt,name=inherited,proto3" json:"inherited,omitempty"`                                         // the coordinators have it from their backup, so the restore may have ended
 	Closed           bool                   `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`                                               // set by the coordinators: the range is closed to clients; from cluster level 16 on
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -1728,13 +1728,13 @@ type NoteBackupRequest struct {
 	BackupUnixMillis int64                  `protobuf:"varint,1,opt,name=backup_unix_millis,json=backupUnixMillis,proto3" json:"backup_unix_millis,omitempty"` // a backup of this moment is complete
 	Restore          *RestoreNote           `protobuf:"bytes,2,opt,name=restore,proto3" json:"restore,omitempty"`
 	Forget           bool                   `protobuf:"varint,3,opt,name=forget,proto3" json:"forget,omitempty"`                                               // remove the note of restore
-	StreamUnixMillis int64                  `protobuf:"varint,4,opt,name=stream_unix_millis,json=streamUnixMillis,proto3" json:"stream_unix_millis,omitempty"` // a stream has saved this moment; from cluster level 8 on
+	StreamUnixMillis int64                  `protobuf:"varint,4,opt,name=stream_unix_millis,json=streamUnixMillis,proto3" json:"stream_unix_millis,omitempty"` // a stream has saved this moment
 	// No longer expect the streams with the name of stream_target. Without that, it means the streams that name no target, or all
-	// if there are none such. From cluster level 8 on.
+	// if there are none such.
 	ForgetStream  bool          `protobuf:"varint,5,opt,name=forget_stream,json=forgetStream,proto3" json:"forget_stream,omitempty"`
-	StreamTarget  *StreamTarget `protobuf:"bytes,6,opt,name=stream_target,json=streamTarget,proto3" json:"stream_target,omitempty"`       // of the stream; ignored below cluster level 9
-	ReadOnlyFence uint64        `protobuf:"varint,7,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // as in StreamNote; ignored below cluster level 9
-	NewestLevel   uint32        `protobuf:"varint,8,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`         // that the stream supports; 0: at most 10. Ignored below cluster level 11
+	StreamTarget  *StreamTarget `protobuf:"bytes,6,opt,name=stream_target,json=streamTarget,proto3" json:"stream_target,omitempty"`       // of the stream
+	ReadOnlyFence uint64        `protobuf:"varint,7,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // as in StreamNote
+	NewestLevel   uint32        `protobuf:"varint,8,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`         // that the stream supports; 0: at most 10
 	Losses        *LossReport   `protobuf:"bytes,9,opt,name=losses,proto3" json:"losses,omitempty"`                                       // ignored below cluster level 12
 	CloseRange    bool          `protobuf:"varint,10,opt,name=close_range,json=closeRange,proto3" json:"close_range,omitempty"`           // close the range of restore to clients until its note is removed; ignored below cluster level 16
 	TargetHash    uint64        `protobuf:"fixed64,11,opt,name=target_hash,json=targetHash,proto3" json:"target_hash,omitempty"`          // of the location that has the backup of backup_unix_millis; ignored below cluster level 16

@@ -30,7 +30,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// BackupService is what a node offers to gateways for backups and restores, from cluster level 4 on. A node keeps no
+// BackupService is what a node offers to gateways for backups and restores. A node keeps no
 // state of a backup, except during a hold. So after a failover, a backup continues at the new primary.
 type BackupServiceClient interface {
 	// HoldWrites stops the node from applying entries, and so from acknowledging writes. Reads and replication continue.
@@ -40,7 +40,7 @@ type BackupServiceClient interface {
 	GetPositions(ctx context.Context, in *GetPositionsRequest, opts ...grpc.CallOption) (*BackupPositions, error)
 	// ReadPage reads keys or log entries of a partition of which the node is the primary.
 	ReadPage(ctx context.Context, in *ReadPageRequest, opts ...grpc.CallOption) (*ReadPageResponse, error)
-	// ReadLogs reads log entries of many partitions for a stream, from cluster level 8 on. Any replica may answer.
+	// ReadLogs reads log entries of many partitions for a stream. Any replica may answer.
 	ReadLogs(ctx context.Context, in *ReadLogsRequest, opts ...grpc.CallOption) (*LogPages, error)
 	// ReserveBytes counts bytes that a restore is about to write against the node's limit for transfers.
 	ReserveBytes(ctx context.Context, in *ReserveBytesRequest, opts ...grpc.CallOption) (*ReserveBytesResponse, error)
@@ -108,7 +108,7 @@ func (c *backupServiceClient) ReserveBytes(ctx context.Context, in *ReserveBytes
 // All implementations must embed UnimplementedBackupServiceServer
 // for forward compatibility.
 //
-// BackupService is what a node offers to gateways for backups and restores, from cluster level 4 on. A node keeps no
+// BackupService is what a node offers to gateways for backups and restores. A node keeps no
 // state of a backup, except during a hold. So after a failover, a backup continues at the new primary.
 type BackupServiceServer interface {
 	// HoldWrites stops the node from applying entries, and so from acknowledging writes. Reads and replication continue.
@@ -118,7 +118,7 @@ type BackupServiceServer interface {
 	GetPositions(context.Context, *GetPositionsRequest) (*BackupPositions, error)
 	// ReadPage reads keys or log entries of a partition of which the node is the primary.
 	ReadPage(context.Context, *ReadPageRequest) (*ReadPageResponse, error)
-	// ReadLogs reads log entries of many partitions for a stream, from cluster level 8 on. Any replica may answer.
+	// ReadLogs reads log entries of many partitions for a stream. Any replica may answer.
 	ReadLogs(context.Context, *ReadLogsRequest) (*LogPages, error)
 	// ReserveBytes counts bytes that a restore is about to write against the node's limit for transfers.
 	ReserveBytes(context.Context, *ReserveBytesRequest) (*ReserveBytesResponse, error)
@@ -299,7 +299,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// BackupControlService is what coordinators offer for backups and restores, from cluster level 4 on.
+// BackupControlService is what coordinators offer for backups and restores.
 type BackupControlServiceClient interface {
 	// NoteBackup changes the notes and returns them. An empty request changes nothing.
 	NoteBackup(ctx context.Context, in *NoteBackupRequest, opts ...grpc.CallOption) (*BackupNotes, error)
@@ -339,7 +339,7 @@ func (c *backupControlServiceClient) RaiseVersions(ctx context.Context, in *Rais
 // All implementations must embed UnimplementedBackupControlServiceServer
 // for forward compatibility.
 //
-// BackupControlService is what coordinators offer for backups and restores, from cluster level 4 on.
+// BackupControlService is what coordinators offer for backups and restores.
 type BackupControlServiceServer interface {
 	// NoteBackup changes the notes and returns them. An empty request changes nothing.
 	NoteBackup(context.Context, *NoteBackupRequest) (*BackupNotes, error)

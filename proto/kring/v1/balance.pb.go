@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Weights say which partitions cost more than the others. The leader decides them, from cluster level 9 on.
+// Weights say which partitions cost more than the others. The leader decides them.
 type Weights struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Load          *Skew                  `protobuf:"bytes,1,opt,name=load,proto3" json:"load,omitempty"`
@@ -82,7 +82,7 @@ type Skew struct {
 	Least         uint32                 `protobuf:"varint,3,opt,name=least,proto3" json:"least,omitempty"`                  // the smallest difference between two nodes that matters, in millionths of the whole
 	SetUnixMillis int64                  `protobuf:"varint,4,opt,name=set_unix_millis,json=setUnixMillis,proto3" json:"set_unix_millis,omitempty"`
 	WindowSamples uint32                 `protobuf:"varint,5,opt,name=window_samples,json=windowSamples,proto3" json:"window_samples,omitempty"` // how many samples make one window for the next decision; it grows while decisions follow each other closely
-	// The near reads that nodes answer, in millionths of the whole, of which they are no part. From cluster level 10 on.
+	// The near reads that nodes answer, in millionths of the whole, of which they are no part.
 	NearNodes     []string `protobuf:"bytes,80,rep,name=near_nodes,json=nearNodes,proto3" json:"near_nodes,omitempty"`
 	NearWeights   []uint32 `protobuf:"varint,81,rep,packed,name=near_weights,json=nearWeights,proto3" json:"near_weights,omitempty"`
 	unknownFields protoimpl.UnknownFields

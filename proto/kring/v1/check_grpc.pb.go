@@ -31,7 +31,6 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // CheckService belongs to the background check, in which a node reads all its data and compares it with other replicas.
-// Nodes of older releases return UNIMPLEMENTED.
 type CheckServiceClient interface {
 	// StartCheck starts a check now, at the rate of transfers. It does nothing if such a check is running.
 	StartCheck(ctx context.Context, in *StartCheckRequest, opts ...grpc.CallOption) (*CheckState, error)
@@ -111,7 +110,6 @@ func (c *checkServiceClient) ReadRange(ctx context.Context, in *ReadRangeRequest
 // for forward compatibility.
 //
 // CheckService belongs to the background check, in which a node reads all its data and compares it with other replicas.
-// Nodes of older releases return UNIMPLEMENTED.
 type CheckServiceServer interface {
 	// StartCheck starts a check now, at the rate of transfers. It does nothing if such a check is running.
 	StartCheck(context.Context, *StartCheckRequest) (*CheckState, error)

@@ -26,7 +26,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ClientService is offered by nodes. Those of older releases return UNIMPLEMENTED.
+// ClientService is offered by nodes.
 type ClientServiceClient interface {
 	// ReportCalls passes the calls of a Go client to one node, whose heartbeats take them to the leader. Only the client
 	// knows which requests belong to one call, how long its retries took, and whether it failed in the end.
@@ -55,7 +55,7 @@ func (c *clientServiceClient) ReportCalls(ctx context.Context, in *ReportCallsRe
 // All implementations must embed UnimplementedClientServiceServer
 // for forward compatibility.
 //
-// ClientService is offered by nodes. Those of older releases return UNIMPLEMENTED.
+// ClientService is offered by nodes.
 type ClientServiceServer interface {
 	// ReportCalls passes the calls of a Go client to one node, whose heartbeats take them to the leader. Only the client
 	// knows which requests belong to one call, how long its retries took, and whether it failed in the end.

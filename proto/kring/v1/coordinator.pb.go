@@ -126,10 +126,9 @@ func (PartitionProblem_Kind) EnumDescriptor() ([]byte, []int) {
 }
 
 type RegisterRequest struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Member      *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	ClusterId   string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`       // empty on a fresh data directory
-	GatewayHttp string                 `protobuf:"bytes,3,opt,name=gateway_http,json=gatewayHttp,proto3" json:"gateway_http,omitempty"` // the HTTP address if a gateway runs in the same process
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Member    *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	ClusterId string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // empty on a fresh data directory
 	// Random IDs of the node's earlier starts: the last one that it knows to be accepted (Member.start_id), and all
 	// since. A data directory that was copied or set back does not know the newest accepted start. It is refused for
 	// that.
@@ -181,13 +180,6 @@ func (x *RegisterRequest) GetMember() *Member {
 func (x *RegisterRequest) GetClusterId() string {
 	if x != nil {
 		return x.ClusterId
-	}
-	return ""
-}
-
-func (x *RegisterRequest) GetGatewayHttp() string {
-	if x != nil {
-		return x.GatewayHttp
 	}
 	return ""
 }
@@ -295,7 +287,7 @@ type HeartbeatRequest struct {
 	// Gateways: of requests for values answered since the last heartbeat that was answered. Nodes: of requests that came from no
 	// gateway, since the last heartbeat.
 	Latency *LatencyCounts `protobuf:"bytes,21,opt,name=latency,proto3" json:"latency,omitempty"`
-	// Nodes: the calls of Go clients since the last heartbeat, as operators see them. Only older releases leave it out.
+	// Nodes: the calls of Go clients since the last heartbeat, as operators see them.
 	ClientCalls           *LatencyCounts `protobuf:"bytes,107,opt,name=client_calls,json=clientCalls,proto3" json:"client_calls,omitempty"`
 	TransferBytesSent     uint64         `protobuf:"varint,22,opt,name=transfer_bytes_sent,json=transferBytesSent,proto3" json:"transfer_bytes_sent,omitempty"`             // nodes: to joiners, as snapshots and from the log, and for backups and restores, since the node's start
 	TransferBytesReceived uint64         `protobuf:"varint,23,opt,name=transfer_bytes_received,json=transferBytesReceived,proto3" json:"transfer_bytes_received,omitempty"` // nodes: likewise, where they join
@@ -1270,15 +1262,12 @@ type TransferLimits struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
 	BytesPerSecond       uint64                 `protobuf:"varint,1,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`                     // for balance and drains; 0: no limit
 	RepairBytesPerSecond uint64                 `protobuf:"varint,2,opt,name=repair_bytes_per_second,json=repairBytesPerSecond,proto3" json:"repair_bytes_per_second,omitempty"` // for partitions that lack copies; 0: no limit
-	Transfers            uint32                 `protobuf:"varint,3,opt,name=transfers,proto3" json:"transfers,omitempty"`                                                       // snapshots received at once; 0: the node's own default. Older nodes send no more at once.
+	Transfers            uint32                 `protobuf:"varint,3,opt,name=transfers,proto3" json:"transfers,omitempty"`                                                       // snapshots received at once; 0: the node's own default.
 	Repairs              []uint32               `protobuf:"varint,4,rep,packed,name=repairs,proto3" json:"repairs,omitempty"`                                                    // partitions of this node that count as repair; sorted
-	TimePermille         uint32                 `protobuf:"varint,5,opt,name=time_permille,json=timePermille,proto3" json:"time_permille,omitempty"`                             // positive: there are clients. Up to 0.12.0, a node's snapshots get only this part of its time.
-	RepairTimePermille   uint32                 `protobuf:"varint,6,opt,name=repair_time_permille,json=repairTimePermille,proto3" json:"repair_time_permille,omitempty"`         // that part for partitions that lack copies
+	TimePermille         uint32                 `protobuf:"varint,5,opt,name=time_permille,json=timePermille,proto3" json:"time_permille,omitempty"`                             // positive: there are clients.
 	Throttled            bool                   `protobuf:"varint,7,opt,name=throttled,proto3" json:"throttled,omitempty"`                                                       // the throttle has lowered the rates for the sake of clients
-	// Above 0: clients send requests. Older nodes then give snapshots a quarter of their time, and start them at least this far apart.
-	FetchesApartMicros uint32 `protobuf:"varint,90,opt,name=fetches_apart_micros,json=fetchesApartMicros,proto3" json:"fetches_apart_micros,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *TransferLimits) Reset() {
@@ -1346,25 +1335,11 @@ func (x *TransferLimits) GetTimePermille() uint32 {
 	return 0
 }
 
-func (x *TransferLimits) GetRepairTimePermille() uint32 {
-	if x != nil {
-		return x.RepairTimePermille
-	}
-	return 0
-}
-
 func (x *TransferLimits) GetThrottled() bool {
 	if x != nil {
 		return x.Throttled
 	}
 	return false
-}
-
-func (x *TransferLimits) GetFetchesApartMicros() uint32 {
-	if x != nil {
-		return x.FetchesApartMicros
-	}
-	return 0
 }
 
 // MoveTimes says how a node's moves have spent their time since its start. The times of concurrent moves add up.
@@ -1756,7 +1731,7 @@ type GetClusterResponse struct {
 	Concerns             []*Concern                           `protobuf:"bytes,90,rep,name=concerns,proto3" json:"concerns,omitempty"`                                                     // those that degrade the cluster come first
 	Waits                []*Wait                              `protobuf:"bytes,91,rep,name=waits,proto3" json:"waits,omitempty"`                                                           // for every problem other than KIND_UNDER_REPLICATED
 	Sidelining           *Sidelining                          `protobuf:"bytes,51,opt,name=sidelining,proto3" json:"sidelining,omitempty"`                                                 // only the nodes that are sidelined now
-	Balance              *Balance                             `protobuf:"bytes,100,opt,name=balance,proto3" json:"balance,omitempty"`                                                      // absent: no leader answers, it has not measured yet, or the cluster level is below 9
+	Balance              *Balance                             `protobuf:"bytes,100,opt,name=balance,proto3" json:"balance,omitempty"`                                                      // absent: no leader answers, or it has not measured yet
 	Standby              *StandbyNote                         `protobuf:"bytes,101,opt,name=standby,proto3" json:"standby,omitempty"`                                                      // without the names of tokens; absent: the cluster is no standby, or no leader answers
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -2196,7 +2171,7 @@ type NodeInfo struct {
 	Leaving                bool                   `protobuf:"varint,11,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                // stops in good order
 	Joining                uint32                 `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                                                // copies that catch up or are sidelined, by the table
 	StandingBy             uint32                 `protobuf:"varint,14,opt,name=standing_by,json=standingBy,proto3" json:"standing_by,omitempty"`                        // those of joining that are sidelined copies, and follow the log closely
-	Down                   *bool                  `protobuf:"varint,15,opt,name=down,proto3,oneof" json:"down,omitempty"`                                                // it has failed, whether or not it drains; then state_since_unix_millis says when. Absent: an older leader
+	Down                   *bool                  `protobuf:"varint,15,opt,name=down,proto3,oneof" json:"down,omitempty"`                                                // it has failed, whether or not it drains; then state_since_unix_millis says when.
 	StartedUnixMillis      int64                  `protobuf:"varint,13,opt,name=started_unix_millis,json=startedUnixMillis,proto3" json:"started_unix_millis,omitempty"` // of the process, by its own clock; 0: not known
 	NewestLevel            uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                     // as in RegisterRequest
 	unknownFields          protoimpl.UnknownFields
@@ -3198,16 +3173,15 @@ var File_kring_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/error.proto\x1a\x14kring/v1/fence.proto\x1a\x15kring/v1/health.proto\x1a\x16kring/v1/history.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\x9a\x02\n" +
+	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/error.proto\x1a\x14kring/v1/fence.proto\x1a\x15kring/v1/health.proto\x1a\x16kring/v1/history.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xfd\x01\n" +
 	"\x0fRegisterRequest\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12!\n" +
-	"\fgateway_http\x18\x03 \x01(\tR\vgatewayHttp\x12#\n" +
+	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12#\n" +
 	"\rstarts_before\x18\x04 \x03(\x06R\fstartsBefore\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12#\n" +
 	"\ronly_replaces\x18( \x01(\bR\fonlyReplaces\x12.\n" +
-	"\bdecision\x18) \x01(\v2\x12.kring.v1.DecisionR\bdecision\"V\n" +
+	"\bdecision\x18) \x01(\v2\x12.kring.v1.DecisionR\bdecisionJ\x04\b\x03\x10\x04\"V\n" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
@@ -3331,16 +3305,14 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\awall_to\x18\x02 \x01(\x03R\x06wallTo\x12\x1b\n" +
 	"\tkept_from\x18\x03 \x01(\x03R\bkeptFrom\x12\x17\n" +
 	"\akept_to\x18\x04 \x01(\x03R\x06keptTo\x12\x14\n" +
-	"\x05early\x18\x05 \x01(\bR\x05early\"\xd0\x02\n" +
+	"\x05early\x18\x05 \x01(\bR\x05early\"\xf8\x01\n" +
 	"\x0eTransferLimits\x12(\n" +
 	"\x10bytes_per_second\x18\x01 \x01(\x04R\x0ebytesPerSecond\x125\n" +
 	"\x17repair_bytes_per_second\x18\x02 \x01(\x04R\x14repairBytesPerSecond\x12\x1c\n" +
 	"\ttransfers\x18\x03 \x01(\rR\ttransfers\x12\x18\n" +
 	"\arepairs\x18\x04 \x03(\rR\arepairs\x12#\n" +
-	"\rtime_permille\x18\x05 \x01(\rR\ftimePermille\x120\n" +
-	"\x14repair_time_permille\x18\x06 \x01(\rR\x12repairTimePermille\x12\x1c\n" +
-	"\tthrottled\x18\a \x01(\bR\tthrottled\x120\n" +
-	"\x14fetches_apart_micros\x18Z \x01(\rR\x12fetchesApartMicros\"\x97\x01\n" +
+	"\rtime_permille\x18\x05 \x01(\rR\ftimePermille\x12\x1c\n" +
+	"\tthrottled\x18\a \x01(\bR\tthrottledJ\x04\b\x06\x10\aJ\x04\bZ\x10[\"\x97\x01\n" +
 	"\tMoveTimes\x12\x1f\n" +
 	"\vrate_micros\x18\x01 \x01(\x04R\n" +
 	"rateMicros\x12!\n" +

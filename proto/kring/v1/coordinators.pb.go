@@ -547,8 +547,8 @@ type GetCoordinatorStateResponse struct {
 	Members       []string               `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`                              // coordinators by its newest configuration
 	Removed       []string               `protobuf:"bytes,5,rep,name=removed,proto3" json:"removed,omitempty"`                              // coordinators whose removal is final
 	Concerns      []*Concern             `protobuf:"bytes,6,rep,name=concerns,proto3" json:"concerns,omitempty"`                            // that it sees in itself, without member and time
-	UnixNanos     int64                  `protobuf:"varint,7,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"`        // its wall clock; 0: an older release
-	StallMicros   uint32                 `protobuf:"varint,50,opt,name=stall_micros,json=stallMicros,proto3" json:"stall_micros,omitempty"` // how late its timers fire on average, at least 1; 0: an older release
+	UnixNanos     int64                  `protobuf:"varint,7,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"`        // its wall clock
+	StallMicros   uint32                 `protobuf:"varint,50,opt,name=stall_micros,json=stallMicros,proto3" json:"stall_micros,omitempty"` // how late its timers fire on average, at least 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

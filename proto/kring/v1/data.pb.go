@@ -30,8 +30,8 @@ const (
 	Op_OP_PUT         Op = 3
 	Op_OP_DELETE      Op = 4
 	Op_OP_INCREMENT   Op = 5 // add Request.increment to the number that the value holds in decimal; an absent key counts as 0
-	Op_OP_TRANSACT    Op = 6 // all of Request.parts, or none; only from cluster level 2 on
-	Op_OP_TOUCH       Op = 7 // store the present value again, with Request.ttl_millis; only from cluster level 4 on
+	Op_OP_TRANSACT    Op = 6 // all of Request.parts, or none
+	Op_OP_TOUCH       Op = 7 // store the present value again, with Request.ttl_millis
 )
 
 // Enum value maps for Op.
@@ -259,34 +259,34 @@ type Request struct {
 	IdempotencyKey  []byte `protobuf:"bytes,16,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`    // mutations: at most 255 bytes; the first answer is kept for 10 minutes. Absent: none
 	IdempotencyHash []byte `protobuf:"bytes,17,opt,name=idempotency_hash,json=idempotencyHash,proto3" json:"idempotency_hash,omitempty"` // of all that the caller asked for; 8 to 32 bytes with idempotency_key
 	// transact: 1 to 10,000 parts with different keys. Either all are gets, or none is. Request.key is the key of the first
-	// part. At cluster level 6, there are at most 1,024 parts. Below it, there are at most 128, in one partition.
+	// part.
 	Parts []*Request_Part `protobuf:"bytes,18,rep,name=parts,proto3" json:"parts,omitempty"`
 	// A random number; 0: none. A transaction of gets reserves its keys under this number for about 50 ms. Any other
-	// transaction or mutation passes that reservation and ends it. From cluster level 6 on.
+	// transaction or mutation passes that reservation and ends it.
 	Reservation  uint64 `protobuf:"fixed64,19,opt,name=reservation,proto3" json:"reservation,omitempty"`
 	NoDefaultTtl bool   `protobuf:"varint,30,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put, increment: the default TTL of the key's prefix does not apply
 	// A transaction of gets within one partition fails with VALUE_TOO_LARGE if its values exceed this many bytes. 0: only the
-	// limit of 16 MiB applies. A get fails in the same way, and returns Response.value_bytes. Nodes of earlier releases ignore it.
+	// limit of 16 MiB applies. A get fails in the same way, and returns Response.value_bytes.
 	ReadLimit uint32 `protobuf:"varint,80,opt,name=read_limit,json=readLimit,proto3" json:"read_limit,omitempty"`
 	// The read repeats one that has exceeded its read_limit, so it does not count again for the token's rate.
 	RepeatsRead bool `protobuf:"varint,82,opt,name=repeats_read,json=repeatsRead,proto3" json:"repeats_read,omitempty"`
-	// The reservation of a transaction of gets lasts so much longer, at most 500 ms. Nodes of earlier releases ignore it.
+	// The reservation of a transaction of gets lasts so much longer, at most 500 ms.
 	ReserveExtraMillis uint32 `protobuf:"varint,81,opt,name=reserve_extra_millis,json=reserveExtraMillis,proto3" json:"reserve_extra_millis,omitempty"`
 	// A transaction of gets within one partition returns Response.State.guard. If it reserves, it may ask for 10 s instead. Any
-	// other transaction may have 100,000 parts. From cluster level 8 on.
+	// other transaction may have 100,000 parts.
 	Guarded bool   `protobuf:"varint,100,opt,name=guarded,proto3" json:"guarded,omitempty"`
-	Fence   uint64 `protobuf:"varint,101,opt,name=fence,proto3" json:"fence,omitempty"` // a write into a standby: the number of its fence; 0: the write of a client. From cluster level 9 on
+	Fence   uint64 `protobuf:"varint,101,opt,name=fence,proto3" json:"fence,omitempty"` // a write into a standby: the number of its fence; 0: the write of a client.
 	// get, head: the sender takes the node for a follower in its own zone. The node answers if it can prove that its copy of the key
-	// is current. Otherwise it returns NOT_PRIMARY with Response.near_refusal. From cluster level 9 on.
+	// is current. Otherwise it returns NOT_PRIMARY with Response.near_refusal.
 	Near bool `protobuf:"varint,102,opt,name=near,proto3" json:"near,omitempty"`
 	// get, head: the node is the primary in the sender's zone, and would answer this read as a follower too. It only affects how the
 	// node counts its load.
 	InZone bool `protobuf:"varint,89,opt,name=in_zone,json=inZone,proto3" json:"in_zone,omitempty"`
 	// Mutations: the node returns CONFLICT unless this request is among the newest in the partition's log. A sender can
-	// thus keep the order of its writes without waiting for their answers. Absent: none. From cluster level 14 on.
+	// thus keep the order of its writes without waiting for their answers. Absent: none.
 	AfterRequestId []byte `protobuf:"bytes,103,opt,name=after_request_id,json=afterRequestId,proto3" json:"after_request_id,omitempty"`
 	// Single mutations with an idempotency key: the node also keeps a refusal that depends on the key's state, and returns
-	// it to a repeat with this flag. Nodes ignore it below cluster level 15.
+	// it to a repeat with this flag.
 	KeepRefusal   bool `protobuf:"varint,104,opt,name=keep_refusal,json=keepRefusal,proto3" json:"keep_refusal,omitempty"`
 	Restore       bool `protobuf:"varint,105,opt,name=restore,proto3" json:"restore,omitempty"` // the request is part of a restore, and passes the ranges that the fence closes
 	unknownFields protoimpl.UnknownFields
@@ -611,10 +611,10 @@ type Condition struct {
 	IfAbsent      bool                   `protobuf:"varint,3,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`                         // If-None-Match: *
 	IfNotVersions []uint64               `protobuf:"varint,4,rep,packed,name=if_not_versions,json=ifNotVersions,proto3" json:"if_not_versions,omitempty"` // the key is absent or at none of these versions
 	// The key is absent, and was not deleted after this Response.State.absence; 0: not set. It may also fail for a key that
-	// has stayed absent. From cluster level 6 on.
+	// has stayed absent.
 	AbsentSince uint64 `protobuf:"varint,5,opt,name=absent_since,json=absentSince,proto3" json:"absent_since,omitempty"`
 	// Each is a Response.State.guard of the key's partition: no key that its read has found absent was written since. It may also
-	// fail although all have stayed absent. From cluster level 8 on.
+	// fail although all have stayed absent.
 	Guards        []uint64 `protobuf:"fixed64,6,rep,packed,name=guards,proto3" json:"guards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -977,20 +977,19 @@ type ScanRequest struct {
 	// Only keys whose hash (xxhash64 of the whole key) lies between these two, both included. A last of 0 means no bound.
 	FirstHash     uint64 `protobuf:"varint,9,opt,name=first_hash,json=firstHash,proto3" json:"first_hash,omitempty"`
 	LastHash      uint64 `protobuf:"varint,10,opt,name=last_hash,json=lastHash,proto3" json:"last_hash,omitempty"`
-	WantCommitted bool   `protobuf:"varint,11,opt,name=want_committed,json=wantCommitted,proto3" json:"want_committed,omitempty"` // return ScanResponse.committed; only from cluster level 4 on
-	Positions     bool   `protobuf:"varint,12,opt,name=positions,proto3" json:"positions,omitempty"`                              // return only ScanResponse.applied; from cluster level 4 on
+	WantCommitted bool   `protobuf:"varint,11,opt,name=want_committed,json=wantCommitted,proto3" json:"want_committed,omitempty"` // return ScanResponse.committed
+	Positions     bool   `protobuf:"varint,12,opt,name=positions,proto3" json:"positions,omitempty"`                              // return only ScanResponse.applied
 	// A random number that names a frozen state of the only partition; 0: none. Without keys, the request freezes the present state and
 	// returns nothing. With keys, it returns those of the range from that state. If the node no longer has the state, it fails with
-	// PRECONDITION_FAILED. From cluster level 8 on.
+	// PRECONDITION_FAILED.
 	Frozen uint64   `protobuf:"fixed64,13,opt,name=frozen,proto3" json:"frozen,omitempty"`
 	Keys   [][]byte `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`
-	// If some partitions are refused, return the keys of the others. Not with count or positions. Older releases ignore it.
+	// If some partitions are refused, return the keys of the others. Not with count or positions.
 	Partial bool `protobuf:"varint,15,opt,name=partial,proto3" json:"partial,omitempty"`
-	// Listings that share this request's partitions and timeout_millis, and replace its other fields. Older releases ignore them,
-	// and answer without ScanResponse.listings.
+	// Listings that share this request's partitions and timeout_millis, and replace its other fields.
 	Listings []*ScanRequest_Listing `protobuf:"bytes,16,rep,name=listings,proto3" json:"listings,omitempty"`
 	// Keys that are equal up to the first separator after prefix_bytes form a folder. The answer has only the first key
-	// that the listing meets in each folder, without its value. Not with count or frozen. From cluster level 12 on.
+	// that the listing meets in each folder, without its value. Not with count or frozen.
 	Separator   []byte `protobuf:"bytes,17,opt,name=separator,proto3" json:"separator,omitempty"`
 	PrefixBytes uint32 `protobuf:"varint,18,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
 	// The answer ends once its items have about this many bytes. An item whose value alone is larger has only
@@ -1520,7 +1519,7 @@ type Request_Part struct {
 	TtlMillis     uint64                 `protobuf:"varint,5,opt,name=ttl_millis,json=ttlMillis,proto3" json:"ttl_millis,omitempty"`            // put: as in Request
 	Condition     *Condition             `protobuf:"bytes,6,opt,name=condition,proto3" json:"condition,omitempty"`                              // not with get
 	NoDefaultTtl  bool                   `protobuf:"varint,7,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put: as in Request
-	Renewal       bool                   `protobuf:"varint,30,opt,name=renewal,proto3" json:"renewal,omitempty"`                                // put: it changes only the TTL. Nodes ignore this below cluster level 13
+	Renewal       bool                   `protobuf:"varint,30,opt,name=renewal,proto3" json:"renewal,omitempty"`                                // put: it changes only the TTL
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -45,10 +45,9 @@ type DataServiceClient interface {
 	// Scan lists keys of partitions of which this node is the primary, in byte order. If it may not answer for one of
 	// them, it returns only the refusals, unless ScanRequest.partial is set.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (*ScanResponse, error)
-	// GetBusy returns what causes the most load at this node, and at the gateways that have called NoteBusy. Nodes of older
-	// releases return UNIMPLEMENTED.
+	// GetBusy returns what causes the most load at this node, and at the gateways that have called NoteBusy.
 	GetBusy(ctx context.Context, in *GetBusyRequest, opts ...grpc.CallOption) (*GetBusyResponse, error)
-	// NoteBusy leaves the rates of a gateway's clients with this node for some seconds; from cluster level 8 on.
+	// NoteBusy leaves the rates of a gateway's clients with this node for some seconds.
 	NoteBusy(ctx context.Context, in *NoteBusyRequest, opts ...grpc.CallOption) (*NoteBusyResponse, error)
 }
 
@@ -141,10 +140,9 @@ type DataServiceServer interface {
 	// Scan lists keys of partitions of which this node is the primary, in byte order. If it may not answer for one of
 	// them, it returns only the refusals, unless ScanRequest.partial is set.
 	Scan(context.Context, *ScanRequest) (*ScanResponse, error)
-	// GetBusy returns what causes the most load at this node, and at the gateways that have called NoteBusy. Nodes of older
-	// releases return UNIMPLEMENTED.
+	// GetBusy returns what causes the most load at this node, and at the gateways that have called NoteBusy.
 	GetBusy(context.Context, *GetBusyRequest) (*GetBusyResponse, error)
-	// NoteBusy leaves the rates of a gateway's clients with this node for some seconds; from cluster level 8 on.
+	// NoteBusy leaves the rates of a gateway's clients with this node for some seconds.
 	NoteBusy(context.Context, *NoteBusyRequest) (*NoteBusyResponse, error)
 	mustEmbedUnimplementedDataServiceServer()
 }

@@ -49,7 +49,7 @@ const (
 	ErrorCode_ERROR_CODE_REQUEST_TOO_OLD      ErrorCode = 20 // a first attempt whose known_committed the log no longer covers: nothing was logged; send it under a new request id
 	ErrorCode_ERROR_CODE_IDEMPOTENCY_MISMATCH ErrorCode = 21 // the idempotency key was used for another request
 	ErrorCode_ERROR_CODE_NOT_A_NUMBER         ErrorCode = 22 // increment: the value is not a decimal int64, or would overflow
-	ErrorCode_ERROR_CODE_DIFFERENT_TAGS       ErrorCode = 23 // the keys of a transaction do not share a hash tag, below cluster level 6
+	ErrorCode_ERROR_CODE_DIFFERENT_TAGS       ErrorCode = 23 // no longer returned
 	ErrorCode_ERROR_CODE_UPGRADE_FIRST        ErrorCode = 24 // needs a higher cluster level
 	ErrorCode_ERROR_CODE_UNAUTHENTICATED      ErrorCode = 25 // no token, or one that is not valid
 	ErrorCode_ERROR_CODE_FORBIDDEN            ErrorCode = 26 // the token or the certificate does not allow it

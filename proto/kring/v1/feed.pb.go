@@ -373,7 +373,7 @@ type FeedChange struct {
 	Item          *ScanResponse_Item     `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"` // the version is the entry's seq
 	Deleted       bool                   `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	Expired       bool                   `protobuf:"varint,3,opt,name=expired,proto3" json:"expired,omitempty"` // deleted by its TTL
-	Renewal       bool                   `protobuf:"varint,4,opt,name=renewal,proto3" json:"renewal,omitempty"` // a put that has changed only the TTL; from cluster level 12 on
+	Renewal       bool                   `protobuf:"varint,4,opt,name=renewal,proto3" json:"renewal,omitempty"` // a put that has changed only the TTL
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -26,7 +26,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// FeedService is what a node offers to clients that watch keys, from cluster level 4 on.
+// FeedService is what a node offers to clients that watch keys.
 type FeedServiceClient interface {
 	// Feed sends committed changes. One stream serves all watches of a client. Every replica may answer, because committed
 	// entries are the same on all of them. The node sends at least one response a second.
@@ -58,7 +58,7 @@ type FeedService_FeedClient = grpc.BidiStreamingClient[FeedRequest, FeedResponse
 // All implementations must embed UnimplementedFeedServiceServer
 // for forward compatibility.
 //
-// FeedService is what a node offers to clients that watch keys, from cluster level 4 on.
+// FeedService is what a node offers to clients that watch keys.
 type FeedServiceServer interface {
 	// Feed sends committed changes. One stream serves all watches of a client. Every replica may answer, because committed
 	// entries are the same on all of them. The node sends at least one response a second.

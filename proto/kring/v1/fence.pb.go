@@ -96,7 +96,7 @@ type NoteStandbyRequest struct {
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // of the present fence
 	Progress      *StandbyProgress       `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
 	BeginsLoad    bool                   `protobuf:"varint,3,opt,name=begins_load,json=beginsLoad,proto3" json:"begins_load,omitempty"`    // the progress takes account of all recoveries so far, so StandbyNote.lost ends
-	NewestLevel   uint32                 `protobuf:"varint,4,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"` // that the applier supports; 0: at most 10. Ignored below cluster level 11
+	NewestLevel   uint32                 `protobuf:"varint,4,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"` // that the applier supports; 0: at most 10
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -164,7 +164,7 @@ type FenceState struct {
 	Fence            *Fence                 `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
 	Standby          *StandbyNote           `protobuf:"bytes,2,opt,name=standby,proto3" json:"standby,omitempty"` // absent: the cluster has never followed a backup
 	ClusterId        string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Level            uint32                 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`                                                 // of the cluster; 0: the leader's release knows only level 9
+	Level            uint32                 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`                                                 // of the cluster
 	Recoveries       uint64                 `protobuf:"fixed64,5,opt,name=recoveries,proto3" json:"recoveries,omitempty"`                                      // changes with every start of a node and every recovery: acknowledged writes can vanish only then
 	TokensUnixMillis int64                  `protobuf:"varint,6,opt,name=tokens_unix_millis,json=tokensUnixMillis,proto3" json:"tokens_unix_millis,omitempty"` // AccessList.source_unix_millis
 	Restored         bool                   `protobuf:"varint,7,opt,name=restored,proto3" json:"restored,omitempty"`                                           // the coordinators have been restored or rebuilt, so BackupNotes may lack streams
@@ -365,12 +365,11 @@ type StandbyProgress struct {
 	SourceReadOnly   bool                   `protobuf:"varint,8,opt,name=source_read_only,json=sourceReadOnly,proto3" json:"source_read_only,omitempty"`       // at that moment
 	LowestVersion    uint64                 `protobuf:"varint,9,opt,name=lowest_version,json=lowestVersion,proto3" json:"lowest_version,omitempty"`            // no key of the standby has a lower one
 	Problem          string                 `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`                                             // why the standby cannot advance; at most 512 bytes
-	// From cluster level 10 on.
-	Round         uint64 `protobuf:"varint,11,opt,name=round,proto3" json:"round,omitempty"`                                // rises with each StandbyRecord; 0: the keys have none
-	TokensStale   bool   `protobuf:"varint,12,opt,name=tokens_stale,json=tokensStale,proto3" json:"tokens_stale,omitempty"` // the continuous backup could not read the source's tokens at that moment
-	Recoveries    uint64 `protobuf:"fixed64,13,opt,name=recoveries,proto3" json:"recoveries,omitempty"`                     // FenceState.recoveries when the applier last checked the keys
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Round            uint64                 `protobuf:"varint,11,opt,name=round,proto3" json:"round,omitempty"`                                                // rises with each StandbyRecord; 0: the keys have none
+	TokensStale      bool                   `protobuf:"varint,12,opt,name=tokens_stale,json=tokensStale,proto3" json:"tokens_stale,omitempty"`                 // the continuous backup could not read the source's tokens at that moment
+	Recoveries       uint64                 `protobuf:"fixed64,13,opt,name=recoveries,proto3" json:"recoveries,omitempty"`                                     // FenceState.recoveries when the applier last checked the keys
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StandbyProgress) Reset() {
@@ -494,7 +493,7 @@ func (x *StandbyProgress) GetRecoveries() uint64 {
 	return 0
 }
 
-// StandbyRecord is a value among the keys of a standby, from cluster level 10 on. So it survives what they survive, and goes back
+// StandbyRecord is a value among the keys of a standby. So it survives what they survive, and goes back
 // with them. One key has the whole record. Each partition also has a stamp: the progress when the partition was last written.
 type StandbyRecord struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -645,7 +644,7 @@ func (x *SegmentPlace) GetSegments() uint32 {
 type AwaitFenceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	WithRecord    bool                   `protobuf:"varint,2,opt,name=with_record,json=withRecord,proto3" json:"with_record,omitempty"` // a gateway then reads the keys that hold a StandbyRecord; from cluster level 10 on
+	WithRecord    bool                   `protobuf:"varint,2,opt,name=with_record,json=withRecord,proto3" json:"with_record,omitempty"` // a gateway then reads the keys that hold a StandbyRecord
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -27,7 +27,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// FenceControlService is what coordinators offer for read-only clusters and standbys, from cluster level 9 on.
+// FenceControlService is what coordinators offer for read-only clusters and standbys.
 type FenceControlServiceClient interface {
 	// ChangeFence is a compare-and-set on the number of the fence. If that differs, it only returns the state.
 	ChangeFence(ctx context.Context, in *ChangeFenceRequest, opts ...grpc.CallOption) (*FenceState, error)
@@ -67,7 +67,7 @@ func (c *fenceControlServiceClient) NoteStandby(ctx context.Context, in *NoteSta
 // All implementations must embed UnimplementedFenceControlServiceServer
 // for forward compatibility.
 //
-// FenceControlService is what coordinators offer for read-only clusters and standbys, from cluster level 9 on.
+// FenceControlService is what coordinators offer for read-only clusters and standbys.
 type FenceControlServiceServer interface {
 	// ChangeFence is a compare-and-set on the number of the fence. If that differs, it only returns the state.
 	ChangeFence(context.Context, *ChangeFenceRequest) (*FenceState, error)
@@ -174,7 +174,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// FenceService is what a node offers to gateways, from cluster level 9 on.
+// FenceService is what a node offers to gateways.
 type FenceServiceClient interface {
 	// AwaitFence returns when the node obeys this fence or a later one. Unless the fence is open for all keys, the writes that the node has admitted
 	// before have then ended. The answer has the partitions for which the node has the lease, and in which no such write can still commit.
@@ -203,7 +203,7 @@ func (c *fenceServiceClient) AwaitFence(ctx context.Context, in *AwaitFenceReque
 // All implementations must embed UnimplementedFenceServiceServer
 // for forward compatibility.
 //
-// FenceService is what a node offers to gateways, from cluster level 9 on.
+// FenceService is what a node offers to gateways.
 type FenceServiceServer interface {
 	// AwaitFence returns when the node obeys this fence or a later one. Unless the fence is open for all keys, the writes that the node has admitted
 	// before have then ended. The answer has the partitions for which the node has the lease, and in which no such write can still commit.

@@ -195,7 +195,7 @@ type GossipMeta struct {
 	// Digest of the ID of the cluster that the member belongs to. 0: it belongs to none yet, or its release sends none.
 	Cluster uint64     `protobuf:"fixed64,40,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Stop    GossipStop `protobuf:"varint,50,opt,name=stop,proto3,enum=kring.v1.GossipStop" json:"stop,omitempty"`
-	// Fresh coordinators: the values of the settings that form a cluster, separated by spaces. Older releases send none.
+	// Fresh coordinators: the values of the settings that form a cluster, separated by spaces.
 	Founding      string `protobuf:"bytes,60,opt,name=founding,proto3" json:"founding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

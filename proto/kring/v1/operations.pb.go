@@ -34,7 +34,7 @@ const (
 	OperationKind_OPERATION_KIND_SET_REPLICATION OperationKind = 7  // of the cluster: replicas and min_in_sync; likewise
 	OperationKind_OPERATION_KIND_UNDRAIN         OperationKind = 8  // a node that drains, or has drained, gets its share again
 	OperationKind_OPERATION_KIND_REBALANCE       OperationKind = 50 // only for a dry run: the moves that are due, after the addition of so many nodes
-	OperationKind_OPERATION_KIND_SET_GROUPS      OperationKind = 70 // of the cluster: group_size; ends when the copies are in their groups; from cluster level 9 on
+	OperationKind_OPERATION_KIND_SET_GROUPS      OperationKind = 70 // of the cluster: group_size; ends when the copies are in their groups
 )
 
 // Enum value maps for OperationKind.
@@ -328,8 +328,7 @@ type Operation struct {
 	NoZoneBefore    bool   `protobuf:"varint,21,opt,name=no_zone_before,json=noZoneBefore,proto3" json:"no_zone_before,omitempty"`     // that was set
 	// The following fields are stored from cluster level 9 on.
 	//
-	// All nodes of a drain or a removal with several; node_id is the first. A request leaves node_id empty, so that a leader of
-	// an older release refuses it.
+	// All nodes of a drain or a removal with several; node_id is the first. A request leaves node_id empty.
 	NodeIds           []string `protobuf:"bytes,50,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
 	DrainingBeforeIds []string `protobuf:"bytes,51,rep,name=draining_before_ids,json=drainingBeforeIds,proto3" json:"draining_before_ids,omitempty"` // those of node_ids that drained before
 	InheritedWeight   uint32   `protobuf:"varint,52,opt,name=inherited_weight,json=inheritedWeight,proto3" json:"inherited_weight,omitempty"`        // replace: other_node_id has it in place of weight_before; 0: it keeps its own
@@ -860,9 +859,9 @@ type OperationPlan struct {
 	Bytes          uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`                                         // of them, estimated
 	DurationMillis uint64                 `protobuf:"varint,3,opt,name=duration_millis,json=durationMillis,proto3" json:"duration_millis,omitempty"` // an estimate for the present limits and load; 0: not known
 	Nodes          []*NodeBalance         `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Moves          []*PlannedMove         `protobuf:"bytes,5,rep,name=moves,proto3" json:"moves,omitempty"`      // at most 1000
-	Notes          []string               `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`      // for people: what the figures do not show
-	Verdict        *Verdict               `protobuf:"bytes,50,opt,name=verdict,proto3" json:"verdict,omitempty"` // absent: the leader is of an older release
+	Moves          []*PlannedMove         `protobuf:"bytes,5,rep,name=moves,proto3" json:"moves,omitempty"` // at most 1000
+	Notes          []string               `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"` // for people: what the figures do not show
+	Verdict        *Verdict               `protobuf:"bytes,50,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1429,7 +1428,7 @@ type Rebalance struct {
 	NodeBytesPerSecond        uint64                 `protobuf:"varint,4,opt,name=node_bytes_per_second,json=nodeBytesPerSecond,proto3" json:"node_bytes_per_second,omitempty"`                        // that a node may send
 	RepairFloorBytesPerSecond uint64                 `protobuf:"varint,5,opt,name=repair_floor_bytes_per_second,json=repairFloorBytesPerSecond,proto3" json:"repair_floor_bytes_per_second,omitempty"` // that a node may send for repair at least, whatever the guard says
 	Guard                     *Guard                 `protobuf:"bytes,6,opt,name=guard,proto3" json:"guard,omitempty"`
-	BalancePaused             bool                   `protobuf:"varint,80,opt,name=balance_paused,json=balancePaused,proto3" json:"balance_paused,omitempty"` // no new weights, and no moves for balance outside operations; from cluster level 10 on
+	BalancePaused             bool                   `protobuf:"varint,80,opt,name=balance_paused,json=balancePaused,proto3" json:"balance_paused,omitempty"` // no new weights, and no moves for balance outside operations
 	unknownFields             protoimpl.UnknownFields
 	sizeCache                 protoimpl.SizeCache
 }
@@ -1705,7 +1704,7 @@ type GetRebalanceResponse struct {
 	GuardShare     float64                `protobuf:"fixed64,9,opt,name=guard_share,json=guardShare,proto3" json:"guard_share,omitempty"`              // of node_bytes_per_second that nodes may use now: 0 to 1
 	Nodes          []*NodeBalance         `protobuf:"bytes,10,rep,name=nodes,proto3" json:"nodes,omitempty"`                                           // now, and by the present plan
 	LimitedBy      string                 `protobuf:"bytes,11,opt,name=limited_by,json=limitedBy,proto3" json:"limited_by,omitempty"`                  // what limits the moves now, as a phrase for operators; empty: nothing moves, or it is not known
-	Chosen         *Rebalance             `protobuf:"bytes,12,opt,name=chosen,proto3" json:"chosen,omitempty"`                                         // as operators have set it: zero fields follow the defaults; absent: the leader is of an older release
+	Chosen         *Rebalance             `protobuf:"bytes,12,opt,name=chosen,proto3" json:"chosen,omitempty"`                                         // as operators have set it: zero fields follow the defaults
 	Outrun         string                 `protobuf:"bytes,13,opt,name=outrun,proto3" json:"outrun,omitempty"`                                         // for operators: writes outrun the rate limit, and which rate would suffice; empty: they do not
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

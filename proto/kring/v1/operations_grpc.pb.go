@@ -45,11 +45,11 @@ type OperationsServiceClient interface {
 	ListOperations(ctx context.Context, in *ListOperationsRequest, opts ...grpc.CallOption) (*ListOperationsResponse, error)
 	// SetRebalance changes how fast copies move, or pauses moves. It also takes effect while copies move.
 	SetRebalance(ctx context.Context, in *SetRebalanceRequest, opts ...grpc.CallOption) (*SetRebalanceResponse, error)
-	// SetDefaultTTL sets or removes the default TTL of a prefix. It needs cluster level 5, and may be repeated.
+	// SetDefaultTTL sets or removes the default TTL of a prefix. It may be repeated.
 	SetDefaultTTL(ctx context.Context, in *SetDefaultTTLRequest, opts ...grpc.CallOption) (*SetDefaultTTLResponse, error)
-	// SetSideline sidelines a node, takes it back, or switches automatic sidelining. It needs cluster level 7.
+	// SetSideline sidelines a node, takes it back, or switches automatic sidelining.
 	SetSideline(ctx context.Context, in *SetSidelineRequest, opts ...grpc.CallOption) (*SetSidelineResponse, error)
-	// SetPrimaryZones sets the zones in which primaries should be. It needs cluster level 8, and may be repeated.
+	// SetPrimaryZones sets the zones in which primaries should be. It may be repeated.
 	SetPrimaryZones(ctx context.Context, in *SetPrimaryZonesRequest, opts ...grpc.CallOption) (*SetPrimaryZonesResponse, error)
 	// GetRebalance returns what moves now: transfers, rates, the guard, and what is left to move.
 	GetRebalance(ctx context.Context, in *GetRebalanceRequest, opts ...grpc.CallOption) (*GetRebalanceResponse, error)
@@ -181,11 +181,11 @@ type OperationsServiceServer interface {
 	ListOperations(context.Context, *ListOperationsRequest) (*ListOperationsResponse, error)
 	// SetRebalance changes how fast copies move, or pauses moves. It also takes effect while copies move.
 	SetRebalance(context.Context, *SetRebalanceRequest) (*SetRebalanceResponse, error)
-	// SetDefaultTTL sets or removes the default TTL of a prefix. It needs cluster level 5, and may be repeated.
+	// SetDefaultTTL sets or removes the default TTL of a prefix. It may be repeated.
 	SetDefaultTTL(context.Context, *SetDefaultTTLRequest) (*SetDefaultTTLResponse, error)
-	// SetSideline sidelines a node, takes it back, or switches automatic sidelining. It needs cluster level 7.
+	// SetSideline sidelines a node, takes it back, or switches automatic sidelining.
 	SetSideline(context.Context, *SetSidelineRequest) (*SetSidelineResponse, error)
-	// SetPrimaryZones sets the zones in which primaries should be. It needs cluster level 8, and may be repeated.
+	// SetPrimaryZones sets the zones in which primaries should be. It may be repeated.
 	SetPrimaryZones(context.Context, *SetPrimaryZonesRequest) (*SetPrimaryZonesResponse, error)
 	// GetRebalance returns what moves now: transfers, rates, the guard, and what is left to move.
 	GetRebalance(context.Context, *GetRebalanceRequest) (*GetRebalanceResponse, error)

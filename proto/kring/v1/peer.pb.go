@@ -29,12 +29,12 @@ type PeerFrame struct {
 	Acks         []*Ack                 `protobuf:"bytes,4,rep,name=acks,proto3" json:"acks,omitempty"`
 	Beacon       *Beacon                `protobuf:"bytes,5,opt,name=beacon,proto3" json:"beacon,omitempty"`
 	BeaconAck    *BeaconAck             `protobuf:"bytes,6,opt,name=beacon_ack,json=beaconAck,proto3" json:"beacon_ack,omitempty"`
-	Decided      []*Partition           `protobuf:"bytes,7,rep,name=decided,proto3" json:"decided,omitempty"`                                // the sender has asked for these, and the receiver leads them
-	Messages     []*TransactionMessage  `protobuf:"bytes,8,rep,name=messages,proto3" json:"messages,omitempty"`                              // from cluster level 6 on
+	Decided      []*Partition           `protobuf:"bytes,7,rep,name=decided,proto3" json:"decided,omitempty"` // the sender has asked for these, and the receiver leads them
+	Messages     []*TransactionMessage  `protobuf:"bytes,8,rep,name=messages,proto3" json:"messages,omitempty"`
 	DiskPressure uint32                 `protobuf:"varint,9,opt,name=disk_pressure,json=diskPressure,proto3" json:"disk_pressure,omitempty"` // of the sender's disk. 1: full; 2: half of its reserve is used too
-	NearRequest  *NearRequest           `protobuf:"bytes,10,opt,name=near_request,json=nearRequest,proto3" json:"near_request,omitempty"`    // only from a node that gets near reads; older releases ignore it
+	NearRequest  *NearRequest           `protobuf:"bytes,10,opt,name=near_request,json=nearRequest,proto3" json:"near_request,omitempty"`    // only from a node that gets near reads
 	NearGrant    *NearGrant             `protobuf:"bytes,11,opt,name=near_grant,json=nearGrant,proto3" json:"near_grant,omitempty"`          // only to a node that has sent a near_request
-	ClosedFence  uint64                 `protobuf:"varint,12,opt,name=closed_fence,json=closedFence,proto3" json:"closed_fence,omitempty"`   // the number of the sender's fence, unless that is open. From cluster level 9 on
+	ClosedFence  uint64                 `protobuf:"varint,12,opt,name=closed_fence,json=closedFence,proto3" json:"closed_fence,omitempty"`   // the number of the sender's fence, unless that is open.
 	// The following fields are used only if both Hellos have `receipts`.
 	WantsReceipt          bool   `protobuf:"varint,13,opt,name=wants_receipt,json=wantsReceipt,proto3" json:"wants_receipt,omitempty"`
 	Receipt               uint64 `protobuf:"varint,14,opt,name=receipt,proto3" json:"receipt,omitempty"`                                                            // from the called node: it has received so many frames since the Hello
@@ -870,7 +870,7 @@ type Beacon struct {
 	Partitions    []uint32               `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
 	Epochs        []uint64               `protobuf:"varint,3,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
 	Committed     []uint64               `protobuf:"varint,4,rep,packed,name=committed,proto3" json:"committed,omitempty"`
-	Leaving       bool                   `protobuf:"varint,5,opt,name=leaving,proto3" json:"leaving,omitempty"` // the sender is stopping; older releases ignore it
+	Leaving       bool                   `protobuf:"varint,5,opt,name=leaving,proto3" json:"leaving,omitempty"` // the sender is stopping
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

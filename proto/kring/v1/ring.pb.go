@@ -197,7 +197,7 @@ type Partition struct {
 	// sequence number, so no version is used twice. Every later change keeps the floor.
 	SeqFloor uint64 `protobuf:"varint,7,opt,name=seq_floor,json=seqFloor,proto3" json:"seq_floor,omitempty"`
 	// An operator has dropped the lost copies, and fewer than min_in_sync replicas have been in sync since. The partition
-	// takes writes nevertheless. From cluster level 5 on.
+	// takes writes nevertheless.
 	Recovered     bool `protobuf:"varint,8,opt,name=recovered,proto3" json:"recovered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -300,10 +300,10 @@ type Member struct {
 	Weight        uint32                 `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`                        // 100 is the common share
 	State         MemberState            `protobuf:"varint,7,opt,name=state,proto3,enum=kring.v1.MemberState" json:"state,omitempty"`
 	StartId       uint64                 `protobuf:"varint,8,opt,name=start_id,json=startId,proto3" json:"start_id,omitempty"` // random, of one start: a repeat of its registration has it too, a copy of the directory has not
-	Sidelined     bool                   `protobuf:"varint,50,opt,name=sidelined,proto3" json:"sidelined,omitempty"`           // it is slow, so primaries do without it where they can; from cluster level 7 on
-	Full          bool                   `protobuf:"varint,51,opt,name=full,proto3" json:"full,omitempty"`                     // its disk is full while others have room, so primaries do without it where they can; from cluster level 8 on
-	Reluctant     bool                   `protobuf:"varint,52,opt,name=reluctant,proto3" json:"reluctant,omitempty"`           // its clock is wrong, its data is damaged or its disk is low; from cluster level 8 on
-	Group         uint32                 `protobuf:"varint,70,opt,name=group,proto3" json:"group,omitempty"`                   // 0: none; from cluster level 9 on
+	Sidelined     bool                   `protobuf:"varint,50,opt,name=sidelined,proto3" json:"sidelined,omitempty"`           // it is slow, so primaries do without it where they can
+	Full          bool                   `protobuf:"varint,51,opt,name=full,proto3" json:"full,omitempty"`                     // its disk is full while others have room, so primaries do without it where they can
+	Reluctant     bool                   `protobuf:"varint,52,opt,name=reluctant,proto3" json:"reluctant,omitempty"`           // its clock is wrong, its data is damaged or its disk is low
+	Group         uint32                 `protobuf:"varint,70,opt,name=group,proto3" json:"group,omitempty"`                   // 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -433,11 +433,11 @@ type Settings struct {
 	// The cluster level: which additions the members may use in logs, on disks and in the protocol (package ring:
 	// NewestLevel). It only rises.
 	Level         uint32        `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`
-	DefaultTtls   []*DefaultTTL `protobuf:"bytes,30,rep,name=default_ttls,json=defaultTtls,proto3" json:"default_ttls,omitempty"`    // sorted by prefix; from cluster level 5 on
-	PrimaryZones  string        `protobuf:"bytes,40,opt,name=primary_zones,json=primaryZones,proto3" json:"primary_zones,omitempty"` // in which primaries should be, the best first, each with a line break; from cluster level 8 on
-	GroupSize     uint32        `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`         // each partition stays within a group of at least so many nodes; 0: no groups; from cluster level 9 on
-	Fence         *Fence        `protobuf:"bytes,71,opt,name=fence,proto3" json:"fence,omitempty"`                                   // absent: it was never closed; from cluster level 9 on
-	Revision      uint64        `protobuf:"varint,72,opt,name=revision,proto3" json:"revision,omitempty"`                            // rises with each change of replicas, min_in_sync, default_ttls or group_size; from cluster level 11 on
+	DefaultTtls   []*DefaultTTL `protobuf:"bytes,30,rep,name=default_ttls,json=defaultTtls,proto3" json:"default_ttls,omitempty"`    // sorted by prefix
+	PrimaryZones  string        `protobuf:"bytes,40,opt,name=primary_zones,json=primaryZones,proto3" json:"primary_zones,omitempty"` // in which primaries should be, the best first, each with a line break
+	GroupSize     uint32        `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`         // each partition stays within a group of at least so many nodes; 0: no groups
+	Fence         *Fence        `protobuf:"bytes,71,opt,name=fence,proto3" json:"fence,omitempty"`                                   // absent: it was never closed
+	Revision      uint64        `protobuf:"varint,72,opt,name=revision,proto3" json:"revision,omitempty"`                            // rises with each change of replicas, min_in_sync, default_ttls or group_size
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

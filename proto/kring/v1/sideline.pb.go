@@ -33,7 +33,7 @@ type Delays struct {
 	MovesCpuPercent  uint32                 `protobuf:"varint,6,opt,name=moves_cpu_percent,json=movesCpuPercent,proto3" json:"moves_cpu_percent,omitempty"`  // the part of cpu_percent that snapshots have taken, estimated
 	Millicores       uint32                 `protobuf:"varint,7,opt,name=millicores,proto3" json:"millicores,omitempty"`                                     // that the node may use; 0: not reported
 	NetworkKilobytes uint32                 `protobuf:"varint,8,opt,name=network_kilobytes,json=networkKilobytes,proto3" json:"network_kilobytes,omitempty"` // a second, in the busier direction of the node's link; 0: not reported
-	Disk             *Delays_Disk           `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`                                                 // absent in older releases
+	Disk             *Delays_Disk           `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }

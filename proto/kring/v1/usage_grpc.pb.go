@@ -26,7 +26,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// UsageService tells gateways which keys take the space. Nodes of older releases return UNIMPLEMENTED.
+// UsageService tells gateways which keys take the space.
 type UsageServiceClient interface {
 	// GetUsage adds up the keys of some partitions by the next part of their names. Any in-sync replica may answer. If the
 	// time is too short to read all keys, the node estimates the rest.
@@ -55,7 +55,7 @@ func (c *usageServiceClient) GetUsage(ctx context.Context, in *GetUsageRequest, 
 // All implementations must embed UnimplementedUsageServiceServer
 // for forward compatibility.
 //
-// UsageService tells gateways which keys take the space. Nodes of older releases return UNIMPLEMENTED.
+// UsageService tells gateways which keys take the space.
 type UsageServiceServer interface {
 	// GetUsage adds up the keys of some partitions by the next part of their names. Any in-sync replica may answer. If the
 	// time is too short to read all keys, the node estimates the rest.

@@ -32,7 +32,6 @@ func newMembers() *cobra.Command {
 }
 
 func printMembers(w io.Writer, m *api.Members) error {
-	m.Describe(nil)
 	var rows [][]string
 	grouped := slices.ContainsFunc(m.Nodes, func(n api.Node) bool { return n.Group > 0 })
 	// withGroup inserts a cell after that of the zone.

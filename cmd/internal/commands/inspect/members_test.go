@@ -15,6 +15,7 @@ func TestMembersShowGroupsAndSidelinedCopies(t *testing.T) {
 		Report: &api.Report{JoiningCopies: 1024, StandbyCopies: 1024},
 	}}}
 	printed := func() string {
+		m.Describe(nil)
 		var b strings.Builder
 		require.NoError(t, printMembers(&b, m))
 		return strings.Join(strings.Fields(b.String()), " ")

@@ -3,7 +3,6 @@ package keys
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -61,13 +60,10 @@ func (f *duFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, p
 		"timeout": {(f.Timeout - f.Timeout/10).String()}, // the answer needs time to arrive
 	}
 	var v api.Usage
-	err := c.JSON(ctx, api.UsagePath, query, &v)
-	if p, ok := errors.AsType[*rest.Problem](err); ok && p.Code == "no_route" {
-		return errors.New("the gateway runs an older release, which cannot measure keys: upgrade the cluster")
-	} else if err != nil {
+	if err := c.JSON(ctx, api.UsagePath, query, &v); err != nil {
 		return err
 	}
-	err = output.Print(cmd.OutOrStdout(), f.format, &v, printUsage)
+	err := output.Print(cmd.OutOrStdout(), f.format, &v, printUsage)
 	if v.Total.Keys == 0 {
 		warnIfGlob(cmd.ErrOrStderr(), "du", prefix)
 	}

@@ -67,10 +67,8 @@ func newWatch() *cobra.Command {
 			}
 			query := url.Values{
 				name: {rest.Base64([]byte(prefix))}, "since": {f.since}, "initial": {strconv.FormatBool(f.initial)},
-				"values": {strconv.FormatBool(f.values || f.command != "")},
-			}
-			if f.skipRenewals { // older gateways refuse the parameter
-				query.Set("skip_renewals", "true")
+				"values":        {strconv.FormatBool(f.values || f.command != "")},
+				"skip_renewals": {strconv.FormatBool(f.skipRenewals)},
 			}
 			return f.WithClient(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, query) })
 		},

@@ -123,7 +123,7 @@ func printBalance(w io.Writer, nodes []api.Balance) error {
 	return output.WriteTable(w, head, rows)
 }
 
-// printVerdict prints the warnings, and whether the change can finish. A leader of an older release gives no verdict.
+// printVerdict prints the warnings, and whether the change can finish.
 func printVerdict(w io.Writer, v *api.Verdict) error {
 	if v == nil {
 		return nil

@@ -2,7 +2,6 @@ package operate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -102,11 +101,7 @@ func limitsCommand(cmd *cobra.Command, change func(l *api.Limits) error) *cobra.
 		if rate, floor := limits.NodeBytesPerSecond, limits.RepairFloorBytesPerSecond; rate != 0 && floor > rate {
 			return nil, exit.Usagef("--repair-floor is %s/s, above the --node-rate of %s/s: give a lower one, or 0 for the default", output.Size(floor), output.Size(rate))
 		}
-		set, err := c.SetLimits(ctx, limits)
-		if err == nil && limits.BalancePaused && !set.BalancePaused {
-			return nil, errors.New("the balance is not paused, because the coordinators run an older release: upgrade them, and run 'kring level raise'")
-		}
-		return set, err
+		return c.SetLimits(ctx, limits)
 	})
 }
 

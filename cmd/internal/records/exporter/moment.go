@@ -62,7 +62,7 @@ func cursorAt(at *kringv1.BackupPosition) logCursor {
 func (f *logFollower) begin(ctx context.Context) error {
 	at, err := f.cluster.Positions(ctx, false)
 	if err != nil {
-		return explainRefusal(err)
+		return err
 	}
 	f.clusterID, f.lost = at.GetClusterId(), map[ring.PartitionID]bool{}
 	for _, p := range at.GetPartitions() {
@@ -73,16 +73,6 @@ func (f *logFollower) begin(ctx context.Context) error {
 	}
 	f.changes.generations = make([]uint32, len(f.cursors))
 	return nil
-}
-
-// explainRefusal adds the remedy to the errors of a cluster that is too old for an export.
-func explainRefusal(err error) error {
-	p, answered := errors.AsType[*rest.Problem](err)
-	if errors.Is(err, rest.ErrOlderGateway) || answered && p.Code == "upgrade_first" {
-		return fmt.Errorf("an export reads the logs as a backup does, and %w. Until then, export with the "+
-			"cluster's own release", err)
-	}
-	return err
 }
 
 // followDuring runs list, and reads the logs meanwhile. The reader of an export may pause for longer than the nodes
@@ -196,7 +186,7 @@ func (f *logFollower) readUpTo(ctx context.Context, all *kringv1.BackupPositions
 		}
 		resp, err := f.cluster.ReadLogs(ctx, req)
 		if err != nil {
-			return explainRefusal(err)
+			return err
 		}
 		if len(resp.GetPages()) == 0 {
 			return errors.New("the answer has no log entries: check any proxy before the gateway")

@@ -62,8 +62,8 @@ func (t *Target) MaxValue(ctx context.Context) (int, error) {
 	}
 	if cluster.MaxValueBytes == 0 && !t.warnedDefaultLimit {
 		t.warnedDefaultLimit = true
-		why := cmp.Or(t.clusterErr, errors.New("it runs an older release"))
-		t.Notice(fmt.Sprintf("assuming that values may have %d bytes, because the gateway has not told its limit: %v", defaultMaxValue, why))
+		t.Notice(fmt.Sprintf("assuming that values may have %d bytes, because the gateway has not told its limit: %v",
+			defaultMaxValue, t.clusterErr))
 	}
 	return int(cmp.Or(cluster.MaxValueBytes, defaultMaxValue)), nil
 }
