@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
@@ -27,7 +28,7 @@ type release struct {
 	commit string
 }
 
-// releases returns all releases, oldest first. Every build works with their members, data and interfaces.
+// releases returns all releases, oldest first. Every build opens their data, and runs beside the last one.
 func releases(t *testing.T) (all []release) {
 	t.Helper()
 	text, err := os.ReadFile("../../.ci/releases.txt")
@@ -93,6 +94,14 @@ func TestChangelogHasTheReleases(t *testing.T) {
 		names, newer = append(names, r.name), r
 	}
 	require.Equal(t, names, headings)
+}
+
+// Each release moves the floor. The code below the new floor can then be deleted.
+func TestFloorIsTheLastRelease(t *testing.T) {
+	all := releases(t)
+	last := all[len(all)-1]
+	require.Equal(t, last.name, clusterlevel.FloorRelease, "see the steps for a release in CONTRIBUTING.md")
+	require.EqualValues(t, last.level, clusterlevel.Floor)
 }
 
 // The guides describe commands and flags that older releases lack, and the module's path is no published address.
