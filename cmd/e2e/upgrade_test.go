@@ -2,61 +2,55 @@ package e2e
 
 import (
 	"context"
-	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
-	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
-	"github.com/kringdb/kring/ring"
 )
 
 // upgradable is a cluster of processes. Each member runs the old release until it is upgraded.
 type upgradable struct {
 	*fixture
-	logs string
 
-	mu  sync.Mutex
-	old map[string]bool // members that run the old release
-	// zonedGateways gives new gateways a zone. The checked load expects all answers from primaries, so it must not run beside near reads.
-	zonedGateways bool
+	mu       sync.Mutex
+	upgraded map[string]bool // members that run this build
 }
 
-func startReleased(t *testing.T, from release) *upgradable {
+var rollable = local.TopologySpec{Coordinators: 3, Nodes: 3, Gateways: 2, Partitions: 128}
+
+func startReleased(t *testing.T, from release, spec local.TopologySpec, coordinatorFlags ...string) *upgradable {
 	t.Helper()
 	released := releasedBinary(t, from)
 	kring, err := binary()
 	require.NoError(t, err)
-	dir := t.TempDir()
-	layout, err := local.NewTopology(local.TopologySpec{Coordinators: 3, Nodes: 3, Gateways: 2, Partitions: 128, Dir: dir})
+	spec.Dir = t.TempDir()
+	layout, err := local.NewTopology(spec)
 	require.NoError(t, err)
-	u := &upgradable{logs: filepath.Join(dir, "logs"), old: map[string]bool{}}
-	for _, m := range layout.Members {
-		u.old[m.ID] = true
-	}
-	runner := local.Processes{
-		Binary: kring, LogDir: u.logs, Env: resources.SharedMachineEnv(len(layout.Members)),
+	u := &upgradable{upgraded: map[string]bool{}}
+	u.fixture = startLaidOut(t, spec.Dir, layout, local.Processes{
+		Binary: kring, LogDir: filepath.Join(spec.Dir, "logs"), Env: resources.SharedMachineEnv(len(layout.Members)),
 		AdaptCommand: func(m local.Member, c *local.Command) {
 			u.mu.Lock()
 			defer u.mu.Unlock()
-			if u.old[m.ID] {
+			if !u.upgraded[m.ID] {
 				c.Binary = released
 			}
-			if zone := threeZones[m.ID]; zone != "" && (m.Role == local.Node || !u.old[m.ID] && u.zonedGateways) {
-				c.Args = append(c.Args, "--zone", zone) // so a new gateway has a zone beside old nodes
+			if m.Role == local.Coordinator {
+				c.Args = append(c.Args, coordinatorFlags...)
 			}
 		},
-	}
-	u.fixture = startLaidOut(t, dir, layout, runner)
+	})
 	return u
 }
 
@@ -64,13 +58,7 @@ func startReleased(t *testing.T, from release) *upgradable {
 func (u *upgradable) use(id string, old bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.old[id] = old
-}
-
-func (u *upgradable) zoneGateways(zoned bool) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.zonedGateways = zoned
+	u.upgraded[id] = !old
 }
 
 // underLoad restarts members in turn with the old release or this build, while clients use one gateway.
@@ -84,14 +72,172 @@ func (u *upgradable) underLoad(t *testing.T, gateway int, old bool, ids ...strin
 	})
 }
 
-func TestUpgradeFromTheFirstRelease(t *testing.T) {
-	slowtest.Mark(t)
-	testUpgrade(t, firstRelease(t))
+// replace restarts a member with the old release or this build, and does not wait for it.
+func (u *upgradable) replace(t *testing.T, id string, old bool) {
+	t.Helper()
+	if u.Running(id) {
+		require.NoError(t, u.Stop(id))
+	}
+	u.use(id, old)
+	require.NoError(t, u.Start(id))
 }
 
-func TestUpgradeFromTheNewestRelease(t *testing.T) {
+// killAndUpgrade kills all members, and starts them with this build.
+func (u *upgradable) killAndUpgrade(t *testing.T) {
+	t.Helper()
+	for _, m := range u.Topology().Members {
+		require.NoError(t, u.Kill(m.ID))
+		u.use(m.ID, false)
+	}
+	require.NoError(t, u.StartAll())
+	u.waitHealthy(t)
+	require.EqualValues(t, clusterlevel.Floor, u.level(t))
+}
+
+func (u *upgradable) level(t *testing.T) uint32 {
+	t.Helper()
+	c, err := u.rest[0].Cluster(t.Context())
+	require.NoError(t, err)
+	if c.Level == nil { // the first release reports none
+		return 0
+	}
+	return c.Level.Level
+}
+
+// awaitLog waits until the log of a member matches a pattern.
+func (u *upgradable) awaitLog(t *testing.T, id, pattern string) {
+	t.Helper()
+	await.Until(t, id+" logs "+pattern, func() bool {
+		log, err := os.ReadFile(filepath.Join(u.logs, id+".log"))
+		require.NoError(t, err)
+		return regexp.MustCompile(pattern).Match(log)
+	})
+}
+
+func (u *upgradable) awaitExit(t *testing.T, id string) {
+	t.Helper()
+	await.Until(t, id+" has stopped", func() bool { return !u.Running(id) })
+}
+
+// TestUpgradeAndBack restarts one member at a time under load. No request may fail.
+func TestUpgradeAndBack(t *testing.T) {
 	slowtest.Mark(t)
-	testUpgrade(t, newestRelease(t))
+	t.Parallel()
+	u := startReleased(t, newestRelease(t), rollable)
+	u.underLoad(t, 0, false, "c1", "n1", "c2", "n2", "g2")
+	if clusterlevel.Floor < clusterlevel.Newest {
+		_, err := u.rest[1].RaiseLevel(t.Context(), clusterlevel.Newest)
+		require.Regexp(t, "older release|is not known", err, "c3 and n3 are")
+	}
+	u.underLoad(t, 1, false, "c3", "n3", "g1")
+	u.underLoad(t, 1, true, "g1", "n3", "c3")
+	u.underLoad(t, 0, true, "g2", "n2", "n1", "c2", "c1")
+	require.EqualValues(t, clusterlevel.Floor, u.level(t))
+}
+
+// TestUpgradeRaisesALevelThatWasLeftLow begins with the previous release, whose operator has never raised the level.
+func TestUpgradeRaisesALevelThatWasLeftLow(t *testing.T) {
+	slowtest.Mark(t)
+	t.Parallel()
+	u := startReleased(t, newestRelease(t), rollable, "--bootstrap-level=3")
+	u.underLoad(t, 0, false, "c1", "c2", "c3", "n1")
+	require.EqualValues(t, clusterlevel.Floor, u.level(t))
+}
+
+func TestUpgradeOfAKilledCluster(t *testing.T) {
+	slowtest.Mark(t)
+	t.Parallel()
+	for _, from := range []release{firstRelease(t), releaseNamed(t, firstWithStandbys), newestRelease(t)} {
+		t.Run(from.name, func(t *testing.T) {
+			t.Parallel()
+			u, n := startReleased(t, from, rollable), keyCount(t)
+			require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return u.putInTheEnd(ctx, i, 0) }))
+			if from.level < clusterlevel.Floor {
+				u.rollByMistake(t)
+				u.readAll(t, 1, n, 0)
+			}
+			require.Equal(t, from.level, u.level(t), "the level in .ci/releases.txt")
+			u.killAndUpgrade(t)
+			u.readAll(t, 0, n, 0)
+			u.audit(t, n)
+			code, _ := u.kring(t, "txn", "put", "a", "1", "put", "b", "2")
+			require.Zero(t, code)
+
+			_, err := u.rest[0].RaiseLevel(t.Context(), 0)
+			require.NoError(t, err)
+			if from.level == clusterlevel.Newest { // no level shuts the release out
+				return
+			}
+			for _, id := range []string{"n1", "c1"} {
+				u.replace(t, id, true)
+				u.awaitExit(t, id)
+				u.awaitLog(t, id, "start (it with )?a newer release|needs-a-newer-release|kring-settings")
+				u.replace(t, id, false)
+				u.waitHealthy(t)
+			}
+		})
+	}
+}
+
+// rollByMistake upgrades one member of each role beside a release that is too old, and then undoes that.
+func (u *upgradable) rollByMistake(t *testing.T) {
+	t.Helper()
+	status := func(id, path string) int {
+		m, _ := u.Topology().Member(id)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, m.Endpoint()+path, http.NoBody)
+		require.NoError(t, err)
+		req.Header.Set("Request-Timeout", "1.5") // the gateway's periodic jobs run meanwhile
+		resp, err := http.DefaultClient.Do(req)
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+		return resp.StatusCode
+	}
+	for _, id := range []string{"c1", "n1", "g2"} {
+		u.replace(t, id, false)
+		u.awaitLog(t, id, clusterlevel.UpgradeAdvice)
+		switch id {
+		case "n1":
+			u.awaitExit(t, id)
+		case "g2":
+			require.Equal(t, http.StatusServiceUnavailable, status(id, api.KeysPath+"/k"))
+			fallthrough
+		default:
+			require.Equal(t, http.StatusServiceUnavailable, status(id, "/readyz"))
+		}
+		u.replace(t, id, true)
+		u.waitHealthy(t)
+	}
+}
+
+// firstWithStandbys is a release whose standbys have no record among their keys.
+const firstWithStandbys = "0.7.0"
+
+func TestUpgradeOfAnOldStandby(t *testing.T) {
+	slowtest.Mark(t)
+	t.Parallel()
+	from := releaseNamed(t, firstWithStandbys)
+	spec := local.TopologySpec{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 8}
+	source, standby, old := startReleased(t, from, spec), startReleased(t, from, spec), releasedBinary(t, from)
+	p := &standbyPair{source: operate(t, source.fixture), standby: operate(t, standby.fixture), target: t.TempDir()}
+	const n = 100
+	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return source.putInTheEnd(ctx, i, 0) }))
+	p.backup = startDaemon(t, "", p.source.env, old, "backup", p.target, "--continuous")
+	p.follower = startDaemon(t, "", p.standby.env, old, "restore", p.target, "--follow")
+	p.sync(t)
+
+	p.follower.kill(t)
+	standby.killAndUpgrade(t)
+	p.startFollower(t)
+	p.sync(t)
+	p.backup.stop(t)
+	source.killAndUpgrade(t)
+	p.startBackup(t)
+	p.sync(t)
+	require.NotContains(t, p.follower.said(t), "load a backup again")
+	p.follower.stop(t)
+	p.standby.ok(t, "restore", p.target, "--promote")
+	standby.readAll(t, 0, n, 0)
+	p.standby.ok(t, "put", "k", "v")
 }
 
 // TestMovesBetweenReleases lets an old and a new node join under load. Each must get copies from both releases.
@@ -127,101 +273,4 @@ func TestMovesBetweenReleases(t *testing.T) {
 		require.Regexp(t, `snapshot taken in.* from=n[14] `, string(log))
 		require.Regexp(t, `snapshot taken in.* from=n[235] `, string(log))
 	}
-}
-
-// testUpgrade upgrades a cluster of a release under load, one member at a time. No request may fail. Members can return
-// to that release until the cluster level is raised.
-func testUpgrade(t *testing.T, from release) {
-	t.Parallel()
-	u := startReleased(t, from)
-	var before api.Cluster
-	require.NoError(t, u.rest[0].JSON(t.Context(), api.ClusterPath, nil, &before))
-	if from.level > 0 { // the first release reports no level
-		require.Equal(t, from.level, before.Level.Level, "the level in .ci/releases.txt")
-	}
-	hasNearReads, lower := from.level >= ring.NearLevel, from.level < ring.NewestLevel
-	u.zoneGateways(!hasNearReads)
-	u.underLoad(t, 0, false, "c1", "n1", "c2", "n2", "g2")
-	_, err := u.rest[1].RaiseLevel(t.Context(), ring.NewestLevel)
-	if lower {
-		require.Regexp(t, "older release|is not known", err, "c3 and n3 are")
-	} else {
-		require.NoError(t, err, "the cluster has that level")
-	}
-	u.underLoad(t, 0, true, "n1", "c1") // back to the release
-	u.underLoad(t, 0, false, "c3", "n3", "c1", "n1")
-	u.underLoad(t, 1, false, "g1")
-
-	require.NoError(t, u.rest[0].JSON(t.Context(), api.ClusterPath, nil, &before)) // the first release tells no level
-	if before.Level.Level < ring.AnyKeysLevel {                                    // a later release begins above it
-		_, err = u.rest[0].RaiseLevel(t.Context(), ring.AnyKeysLevel-1)
-		require.NoError(t, err)
-		u.awaitTransaction(t, "{t}a", "{t}b")
-		code, out := u.kring(t, "txn", "put", "a", "1", "put", "b", "2")
-		require.NotZero(t, code)
-		require.Regexp(t, "need cluster level 6: .*kring level raise", out)
-	}
-	if before.Level.Level < ring.SidelineLevel {
-		code, out := u.kring(t, "sideline", "n3")
-		require.NotZero(t, code)
-		require.Regexp(t, "needs cluster level 7.*kring level raise", out)
-	}
-	if before.Level.Level < ring.StandingLevel {
-		code, out := u.kring(t, "primaries", "--anywhere")
-		require.NotZero(t, code)
-		require.Regexp(t, "need cluster level 8.*kring level raise", out)
-	}
-
-	require.Zero(t, u.zoneReads(t, 0)["follower"], "no follower is asked below the level")
-	level, err := u.rest[0].RaiseLevel(t.Context(), 0)
-	require.NoError(t, err)
-	require.Equal(t, level.Newest, level.Level)
-	u.awaitTransaction(t, "a", "b")
-	if hasNearReads {
-		u.restart(t, 1, "g1", func() { u.zoneGateways(true) })
-	}
-	u.awaitNearReads(t, 0, func(i int) {
-		key := fmt.Append(nil, "near/", i)
-		_, err := u.rest[0].Put(t.Context(), key, key, rest.PutOptions{})
-		require.NoError(t, err)
-		value, err := u.get(t.Context(), 0, key)
-		require.NoError(t, err)
-		require.Equal(t, key, value)
-	})
-	if !lower { // no level has shut the release out
-		return
-	}
-	for _, id := range []string{"n1", "c1"} {
-		u.refuses(t, id)
-		u.old[id] = false
-		require.NoError(t, u.Start(id))
-		u.waitHealthy(t)
-	}
-}
-
-// awaitTransaction waits until the members know a cluster level that allows a write of both keys.
-func (u *upgradable) awaitTransaction(t *testing.T, a, b string) {
-	t.Helper()
-	await.Until(t, "a transaction writes "+a+" and "+b, func() bool {
-		code, _ := u.kring(t, "txn", "put", a, "1", "put", b, "2")
-		return code == 0
-	})
-}
-
-// refuses starts a member with the old release. The member must exit and log the reason.
-func (u *upgradable) refuses(t *testing.T, id string) {
-	t.Helper()
-	require.NoError(t, u.Stop(id))
-	u.mu.Lock()
-	u.old[id] = true
-	u.mu.Unlock()
-	require.NoError(t, u.Start(id))
-	select {
-	case <-u.Handle(id).Done():
-	case <-time.After(healthyWithin):
-		require.FailNow(t, id+" of the old release still runs")
-	}
-	log, err := os.ReadFile(filepath.Join(u.logs, id+".log"))
-	require.NoError(t, err)
-	require.Regexp(t, "start (it with )?a newer release|needs-a-newer-release", string(log[max(0, len(log)-logTail):]))
 }
