@@ -16,6 +16,7 @@ func beatOf(n int, boot uint64) *kringv1.HeartbeatRequest {
 	m := statetest.Member(n)
 	return &kringv1.HeartbeatRequest{
 		Id: m.GetNodeId(), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE, StoreId: m.GetStoreId(), BootCount: boot, ClusterId: "k",
+		NewestLevel: ring.NewestLevel,
 	}
 }
 

@@ -215,7 +215,10 @@ func (l *lossy) adopted(p *process, restores uint16) {
 	l.t.Helper()
 	await.Until(l.t, "the nodes' word is taken over", func() bool { return p.coordinator.mapFeed.table().Formed() })
 	t := p.coordinator.mapFeed.table()
-	require.Equal(l.t, l.last.Settings, t.Settings)
+	want := l.last.Settings
+	require.Greater(l.t, t.Settings.Revision, want.Revision)
+	want.Revision = t.Settings.Revision
+	require.Equal(l.t, want, t.Settings)
 	require.Greater(l.t, t.Version, l.last.Version)
 	for i := range t.Partitions {
 		got, want := &t.Partitions[i], &l.last.Partitions[i]
@@ -420,7 +423,8 @@ func TestRebuildFromTheNodes(t *testing.T) {
 		require.NoError(t, config.checkEmpty(), "nothing was made")
 		found, err = Rebuild(timeout(t), config, agree)
 		require.NoError(t, err)
-		require.Equal(t, &Rebuilt{Settings: l.last.Settings, Nodes: []string{"n1", "n2", "n3"}, Answered: []string{"n1", "n2", "n3"}, Open: true}, found)
+		all := []string{"n1", "n2", "n3"}
+		require.Equal(t, &Rebuilt{Settings: l.last.Settings, Nodes: all, Answered: all}, found)
 		_, err = Rebuild(timeout(t), config, agree)
 		require.ErrorContains(t, err, "is not empty")
 		p.start()

@@ -125,9 +125,6 @@ func TestVirtualGuardedTransactionIsLarger(t *testing.T) {
 		_, err = c.cl.Get(t.Context(), last)
 		require.ErrorIs(t, err, client.ErrNotFound)
 	})
-	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
-		require.ErrorContains(t, c.commit(client.Op{Key: c.a}), "level 8")
-	})
 }
 
 func TestVirtualFrozenState(t *testing.T) {

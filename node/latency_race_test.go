@@ -19,7 +19,7 @@ func countedRead(n *Node, epoch uint64) error {
 	r := &request{sink: answer, req: &kringv1.Request{Op: kringv1.Op_OP_GET, Key: raceKey, Epoch: epoch}}
 	n.diskReads.readAsync(n, r, n.cfg.Clock())
 	<-answer.done
-	n.recordLatencyAndFailure(r, false)
+	n.recordLatencyAndFailure(r)
 	return errorOf(&r.response, nil)
 }
 

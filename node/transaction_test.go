@@ -87,7 +87,6 @@ func TestTransactionsThatAreRefused(t *testing.T) {
 	a, b := []byte("{t}a"), []byte("{t}b")
 	large := make([]byte, client.MaxAtomicBytes)
 	for want, ops := range map[kverr.Code][][]client.Op{
-		kverr.DifferentTags: {{{Key: a}, {Key: []byte("{u}a")}}, {{Key: []byte("a")}, {Key: []byte("b")}}},
 		kverr.ValueTooLarge: {{{Key: a, Value: large}}},
 		kverr.KeyTooLong:    {{{Key: make([]byte, ring.MaxKeyBytes+1)}}},
 		kverr.BadRequest: {

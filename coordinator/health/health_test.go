@@ -245,7 +245,7 @@ func fenced(mode ring.FenceMode, change func(*kringv1.StandbyNote)) func(*cluste
 	return func(c *cluster) {
 		c.State.Table.Settings.Fence.Mode = mode
 		if now := c.Now.UnixMilli(); change != nil {
-			progress := &kringv1.StandbyProgress{Applied: new(kringv1.SegmentPlace)}
+			progress := &kringv1.StandbyProgress{Applied: new(kringv1.SegmentPlace), Round: 1}
 			c.State.Standby = &kringv1.StandbyNote{Progress: progress, NotedUnixMillis: now, CurrentUnixMillis: now}
 			change(c.State.Standby)
 		}

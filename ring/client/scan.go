@@ -413,7 +413,7 @@ func (s *scan) refillDrained(ctx context.Context) (failure *kverr.Error) {
 	if progress.IsJob(ctx) {
 		defer observeSources(ctx, drained)()
 	}
-	shared := s.batcher != nil && !s.batcher.unsupported.Load()
+	shared := s.batcher != nil
 	parts, alone := s.fetchBatched(ctx, drained)
 	if shared && admission.QueuesCostly(ctx) && (len(alone) > 0 || s.mayBeCostly(drained, parts)) {
 		alone = append(alone, s.dropCharged(parts)...)

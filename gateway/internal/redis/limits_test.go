@@ -33,13 +33,14 @@ func TestLimitsOfKeysAndValues(t *testing.T) {
 		"hset h a "+long+" => :1", "hset h b "+tooLong+" => -LIMIT an element has…", "hkeys h => *[$a]",
 		"setrange s 100 x => -LIMIT string exceeds maximum allowed size…",
 		"publish c "+long+" => -LIMIT the message has…", "srandmember h -9999999999 => -WRONGTYPE…", "hrandfield h -9999999999 => -LIMIT value is out of range…")
-	p.expect("multi => +OK", "set first 1 => +QUEUED", "hset h b "+tooLong+" => +QUEUED", "exec => -LIMIT an element has…", "exists first => :0")
+	p.expect("multi => +OK", "set first 1 => +QUEUED", "publish c "+long+" => +QUEUED",
+		"exec => -LIMIT the message has…", "exists first => :0")
 
-	const script = "redis.call('set', 'first', 1) return redis.CALL('hset', 'h', 'b', ARGV[1]) and 'went on'"
-	p.requireAnswer("-LIMIT an element has…", p.do("eval", strings.Replace(script, "CALL", "call", 1), "0", tooLong))
+	const script = "redis.call('set', 'first', 1) return redis.CALL('publish', 'c', ARGV[1]) and 'went on'"
+	p.requireAnswer("-LIMIT the message has…", p.do("eval", strings.Replace(script, "CALL", "call", 1), "0", long))
 	p.expect("exists first => :0")
-	require.Equal(t, "$went on", p.do("eval", strings.Replace(script, "CALL", "pcall", 1), "0", tooLong))
-	p.expect("exists first => :1", "hlen h => :1")
+	require.Equal(t, "$went on", p.do("eval", strings.Replace(script, "CALL", "pcall", 1), "0", long))
+	p.expect("exists first => :1")
 }
 
 func TestLimitsOfATransaction(t *testing.T) {
