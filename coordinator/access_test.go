@@ -127,7 +127,8 @@ func TestRebuildKeepsTokens(t *testing.T) {
 			tokens []string
 		}{
 			{"known", &kringv1.KnownAccess{List: list}, false, clusterlevel.Tokens, false, []string{"root"}},
-			{"known, with identities", &kringv1.KnownAccess{List: list}, true, clusterlevel.Tokens, false, []string{"root"}},
+			{"known, with identities", &kringv1.KnownAccess{List: list}, true, clusterlevel.Tokens, false,
+				[]string{"root"}},
 			{"none", &kringv1.KnownAccess{}, false, clusterlevel.Tokens, true, nil},
 			{"not known", nil, false, clusterlevel.Tokens, false, nil},
 			{"not known, with identities", nil, true, clusterlevel.Tokens, false, nil},

@@ -23,7 +23,8 @@ func TestOnlyRunningOldMembersKeepAClusterBelowTheFloor(t *testing.T) {
 			cfg: DefaultConfig(), mapFeed: newMapFeed(), heartbeats: newHeartbeatTracker(time.Second, time.Second, 0),
 			gossipMembers: func() []gossip.Member { return []gossip.Member{m} },
 		}
-		c.mapFeed.current.Store(&ring.Table{Settings: ring.Settings{Level: level}, Members: []ring.Member{{Node: "n1"}}})
+		nodes := []ring.Member{{Node: "n1"}}
+		c.mapFeed.current.Store(&ring.Table{Settings: ring.Settings{Level: level}, Members: nodes})
 		c.heartbeats.nodes["n1"] = nodeHeartbeat{receivedAt: now.Add(-heard), maxSupportedLevel: old}
 		return checkNoMemberBelowFloor(c, now)
 	}
@@ -42,7 +43,8 @@ func TestRebuiltClusterRaisesItselfOnceOldMembersAreGone(t *testing.T) {
 		l := newLossy(t)
 		l.last.Settings.Level = 3
 		p := l.fresh("c7")
-		_, err := Rebuild(timeout(t), RebuildConfig{RestoreConfig: l.config(p), Nodes: l.know(&kringv1.KnownAccess{})}, agree)
+		config := RebuildConfig{RestoreConfig: l.config(p), Nodes: l.know(&kringv1.KnownAccess{})}
+		_, err := Rebuild(timeout(t), config, agree)
 		require.NoError(t, err)
 		p.create()
 		members := p.coordinator.gossipMembers

@@ -11,7 +11,7 @@ import (
 )
 
 // Whether a node runs and whether it should leave are two facts, but a member has one state, and a draining member keeps it when it
-// fails. The partition map has no second field. So the leader stores the failure and the return of a draining node as events, and
+// fails. So the leader stores the failure and the return of a draining node as events, and
 // downSince joins both sources. Answers, metrics and events all show its result.
 
 // downSince returns the members that are down, and since when, in Unix milliseconds. v is nil unless this coordinator leads.

@@ -102,7 +102,8 @@ func Rebuild(ctx context.Context, cfg RebuildConfig, confirm func(*Rebuilt) erro
 // accessList returns the list of tokens for the rebuilt cluster; nil: everybody may do everything. That is only right if the
 // nodes know that there never was a token, or if the cluster level does not allow any.
 func (cfg *RebuildConfig) accessList(f *adopt.Result) *kringv1.AccessList {
-	if f.Access != nil && f.Access.GetList() == nil || f.Access == nil && !cfg.Secure && f.Table.Settings.Level < clusterlevel.Tokens {
+	predatesTokens := !cfg.Secure && f.Table.Settings.Level < clusterlevel.Tokens
+	if f.Access != nil && f.Access.GetList() == nil || f.Access == nil && predatesTokens {
 		return nil
 	}
 	return &kringv1.AccessList{

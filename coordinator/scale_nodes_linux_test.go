@@ -207,8 +207,8 @@ func (n *simNode) pulse() *kringv1.HeartbeatRequest {
 	copies := uint32(3 * n.swarm.size.partitions / n.swarm.size.nodes)
 	return &kringv1.HeartbeatRequest{
 		ClusterId: n.clusterID, Id: n.member.GetNodeId(), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE,
+		StoreId: n.member.GetStoreId(), BootCount: 1, TableVersion: n.version.Load(), DiskProgress: syncs, UnixNanos: time.Now().UnixNano(),
 		NewestLevel: ring.NewestLevel,
-		StoreId:     n.member.GetStoreId(), BootCount: 1, TableVersion: n.version.Load(), DiskProgress: syncs, UnixNanos: time.Now().UnixNano(),
 		Load: &kringv1.Load{
 			ReadsPerSecond: 5000 + float64(syncs%997), WritesPerSecond: 1000 + float64(syncs%499), BytesOnDisk: 200<<30 + syncs, LogBytes: 1<<30 + syncs,
 			InFlight: uint32(syncs % 64), PartitionsPrimary: copies / 3, PartitionsHeld: copies, SyncP99Millis: 1.5, DiskFreeBytes: 300<<30 - syncs,

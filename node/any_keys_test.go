@@ -214,7 +214,7 @@ func testLargestTransactions(t *testing.T) {
 	c.nothingPending()
 }
 
-// TestManyKeysBesideHotKeys: a large transaction finishes, although other clients write some of its keys without a pause.
+// TestManyKeysBesideHotKeys: a large transaction finishes, although other clients keep writing some of its keys.
 func TestManyKeysBesideHotKeys(t *testing.T) {
 	slowtest.Mark(t)
 	c := newCluster(t, 3, anyKeys)

@@ -38,10 +38,11 @@ func TestVirtualNodeWithoutAMapLetsClientsRetry(t *testing.T) {
 		v, m := startAlone(t, ring.NewestLevel, func(c *Config) { c.Seeds = client.StaticSeeds("nowhere:1") })
 		defer v.stop(m)
 		key := []byte("k")
+		parts := []*kringv1.Request_Part{{Op: kringv1.Op_OP_PUT, Key: key}}
 		for _, req := range []*kringv1.Request{
 			{Op: kringv1.Op_OP_GET}, {Op: kringv1.Op_OP_PUT}, {Op: kringv1.Op_OP_TOUCH},
 			{Op: kringv1.Op_OP_INCREMENT, Reservation: 1},
-			{Op: kringv1.Op_OP_TRANSACT, Guarded: true, Parts: []*kringv1.Request_Part{{Op: kringv1.Op_OP_PUT, Key: key}}},
+			{Op: kringv1.Op_OP_TRANSACT, Guarded: true, Parts: parts},
 		} {
 			req.Key, req.RequestId, req.Attempt = key, make([]byte, 16), 1
 			resp, err := m.node.Single(t.Context(), req)

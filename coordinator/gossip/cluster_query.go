@@ -20,8 +20,8 @@ import (
 
 // clusterReply is what a member at an address has said.
 type clusterReply struct {
-	clusterDigest     uint64          // digest of its cluster; 0: it has none yet, or its release publishes none
-	bootID            uint64          // its boot ID; 0: its release does not say who answers
+	clusterDigest     uint64          // digest of its cluster; 0: it has none yet
+	bootID            uint64          // its boot ID
 	freshCoordinators map[uint64]bool // boot IDs of the coordinators without a cluster that it knows
 }
 
@@ -49,38 +49,23 @@ func (g *Gossip) queryCluster(address string) (a clusterReply, err error) {
 	if q.responder != nil && q.responder.GetBootId() == g.BootID() {
 		return a, errSelf
 	}
-	return q.reply(address), nil
+	return q.reply(), nil
 }
 
 // clusterQuery collects the state that one member sends. memberlist calls it in the goroutine that calls Join.
 type clusterQuery struct {
-	members   []Member            // alive
-	responder *kringv1.GossipMeta // nil: a release that does not say who answers
+	members   []Member // alive
+	responder *kringv1.GossipMeta
 }
 
-func (q *clusterQuery) reply(address string) clusterReply {
-	a := clusterReply{freshCoordinators: map[uint64]bool{}}
-	counts, at := map[uint64]int{}, (*Member)(nil)
+func (q *clusterQuery) reply() clusterReply {
+	fresh := map[uint64]bool{}
 	for i := range q.members {
-		m := &q.members[i]
-		if m.clusterDigest != 0 {
-			counts[m.clusterDigest]++
-		} else if m.Role == RoleCoordinator {
-			a.freshCoordinators[m.BootID] = true
-		}
-		if m.Address == address && (at == nil || at.startedBefore(m)) {
-			at = m
+		if m := &q.members[i]; m.clusterDigest == 0 && m.Role == RoleCoordinator {
+			fresh[m.BootID] = true
 		}
 	}
-	switch {
-	case q.responder != nil:
-		a.clusterDigest, a.bootID = q.responder.GetCluster(), q.responder.GetBootId()
-	case at != nil:
-		a.clusterDigest = at.clusterDigest
-	default: // a member with a cluster drops the members of others
-		a.clusterDigest, _ = plurality(counts)
-	}
-	return a
+	return clusterReply{q.responder.GetCluster(), q.responder.GetBootId(), fresh}
 }
 
 // NotifyMerge implements memberlist.MergeDelegate.

@@ -125,15 +125,12 @@ func TestCallersAreNotJoined(t *testing.T) {
 	}
 }
 
-// TestAnswersOfOlderReleases: they do not say who answers.
-func TestAnswersOfOlderReleases(t *testing.T) {
+func TestReplyNamesOnlyFreshCoordinators(t *testing.T) {
 	q := clusterQuery{members: []Member{
 		{Role: RoleCoordinator, Address: "a", clusterDigest: 7}, {Role: RoleNode, Address: "b", clusterDigest: 7},
 		{Role: RoleGateway, Address: "c"}, {Role: RoleCoordinator, Address: "d", BootID: 4},
 	}}
-	require.Equal(t, clusterReply{clusterDigest: 7, freshCoordinators: map[uint64]bool{4: true}}, q.reply("a"))
-	require.Zero(t, q.reply("c").clusterDigest, "the member at this address has no cluster")
-	require.EqualValues(t, 7, q.reply("a load balancer").clusterDigest)
+	require.Equal(t, map[uint64]bool{4: true}, q.reply().freshCoordinators)
 	require.NoError(t, q.NotifyMerge([]*memberlist.Node{{Name: "broken", Meta: []byte{0xff}}}))
 	require.Len(t, q.members, 4)
 }

@@ -83,7 +83,7 @@ type throttleInput struct {
 	latencySinceStep latencySummary // requests answered since throttle.stepEffectiveAt
 }
 
-// clientLoad returns the load of clients. Nodes of older releases report none, so the number of latencies counts too.
+// clientLoad returns the load of clients. The number of latencies is a lower bound.
 func (i *throttleInput) clientLoad() float64 { return max(i.load, i.recentLatency.perSecond) }
 
 // stepEffectiveAt returns the time since which the reports of latency reflect the current share.

@@ -13,7 +13,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Compactions write everything in Pebble several times. So from clusterlevel.ValueFiles on, a large value stays where the
+// Compactions write everything in Pebble several times. So a large value stays where the
 // log has written it, and Pebble gets a pointer (value_pointer.go). The idea is from WiscKey (Lu et al., 2016).
 //
 //  1. Apply stages a pointer into the log. The record still has the version, the length and the attributes, so only a

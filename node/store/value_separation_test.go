@@ -22,7 +22,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-var withValueFiles = ring.Settings{ClusterID: "c", Partitions: 16, Replicas: 1, MinInSync: 1, Level: clusterlevel.ValueFiles}
+var withValueFiles = ring.Settings{ClusterID: "c", Partitions: 16, Replicas: 1, MinInSync: 1,
+	Level: clusterlevel.ValueFiles}
 
 const (
 	largeBytes = 4 << 10

@@ -16,7 +16,7 @@ import (
 type NodeBusy struct {
 	Node ring.NodeID
 	Busy *kringv1.GetBusyResponse // nil if there is an error
-	Err  error                    // the node did not answer, or its release does not report this (UpgradeFirst)
+	Err  error                    // the node did not answer
 }
 
 // Busy asks every member that is up for what causes the most load, at most limit rows of each kind. The result has one entry

@@ -13,7 +13,7 @@ import (
 type NodeCheck struct {
 	Node  ring.NodeID
 	State *kringv1.CheckState // nil if there is an error
-	Err   error               // the node did not answer, or its release has no check (UpgradeFirst)
+	Err   error               // the node did not answer
 }
 
 // Check asks every member for the state of its background check, in which it reads all its data and compares it with

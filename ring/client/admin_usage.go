@@ -28,7 +28,7 @@ const (
 type UsageGap struct {
 	Node       ring.NodeID // their primary
 	Partitions int
-	Err        error // why the primary did not count them; UpgradeFirst: its release cannot
+	Err        error // why the primary did not count them
 }
 
 // Usage asks the nodes which keys with a prefix take the space, and calls add for each answer, one at a time. If within is not

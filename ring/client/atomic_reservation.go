@@ -23,11 +23,12 @@ func NewReservation() Reservation { return Reservation(rand.Uint64() | 1) }
 // writes of these keys wait, and so do other reads with Reserve. Plain reads do not wait. Give the same option to the next Atomic, Put or Delete.
 // That call waits for no reservation, and ends its own. If you write nothing, an Atomic of OpCheck ends it.
 //
-// A reservation is no lock: it can end early, and nodes ignore it without the right to write. So the write still needs its
-// conditions. Reserve only after a conflict, as Update does.
+// A reservation is no lock: it can end early, and nodes ignore it without the right to write. So the write still
+// needs its conditions. Reserve only after a conflict, as Update does.
 func Reserve(r Reservation) Option { return func(o *options) { o.reservation = r } }
 
-// ReserveLonger is Reserve for a caller that needs extra time between its read and its write. Nodes grant at most 500 ms.
+// ReserveLonger is Reserve for a caller that needs extra time between its read and its write.
+// Nodes grant at most 500 ms.
 func ReserveLonger(r Reservation, extra time.Duration) Option {
 	return func(o *options) { o.reservation, o.extraReservationTime = r, min(max(extra, 0), time.Minute) }
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// TestCollectKeepsWhatItGets asks a gateway that has an odd name, no REST API, and a node that does not answer the call.
+// TestCollectKeepsWhatItGets asks a gateway that has an odd name, no REST API, and a node without the call.
 func TestCollectKeepsWhatItGets(t *testing.T) {
 	mux := http.NewServeMux()
 	server := httptest.NewServer(mux)

@@ -18,8 +18,7 @@ var (
 	quotedString  = regexp.MustCompile(redact.Quoted)
 )
 
-// logWithoutKeyNames returns log lines of either format without the names of keys. The collector removes them, because
-// members of older releases do not.
+// logWithoutKeyNames returns log lines of either format without the names of keys.
 func logWithoutKeyNames(log []byte) []byte {
 	for _, attribute := range []*regexp.Regexp{textAttribute, jsonAttribute} {
 		log = attribute.ReplaceAllFunc(log, func(match []byte) []byte {

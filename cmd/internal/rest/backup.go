@@ -23,7 +23,7 @@ import (
 )
 
 // errOlderGateway means that the gateway does not know a call of backups.
-var errOlderGateway = errors.New("the gateway runs an older release, which lacks this part of backups: upgrade the cluster")
+var errOlderGateway = errors.New("the gateway lacks this part of backups: upgrade the cluster")
 
 // BackupClient has the calls of backups and restores. Each may be repeated, so it retries, with one gateway after the other.
 type BackupClient struct {

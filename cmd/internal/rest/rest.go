@@ -249,7 +249,9 @@ func (c *Client) send(ctx context.Context, base *url.URL, r Request) (response *
 		body = bytes.NewReader(r.Body)
 	}
 	var got atomic.Bool
-	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { got.Store(true) }})
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { got.Store(true) },
+	})
 	request, err := http.NewRequestWithContext(traced, r.Method, target, body)
 	if err != nil {
 		return nil, false, err

@@ -21,6 +21,8 @@ func TestNearReadsByZone(t *testing.T) {
 		in("west", 60_000, map[string]uint64{"failed": 1000}),
 		{ID: "without a zone"},
 	}
-	require.Contains(t, plainOf(s, 0), "near zone east reads 0 near 0%\nnear zone west reads 1000 near 96% written 3% no_lease 0.5%\n")
-	require.Regexp(t, `ZONE +NEAR +OTHER READS *\neast +no reads *\nwest +96% +written 3%  no_lease 0.5%`, viewOf(s, Options{Width: 100, Height: 50}))
+	require.Contains(t, plainOf(s, 0),
+		"near zone east reads 0 near 0%\nnear zone west reads 1000 near 96% written 3% no_lease 0.5%\n")
+	require.Regexp(t, `ZONE +NEAR +OTHER READS *\neast +no reads *\nwest +96% +written 3%  no_lease 0.5%`,
+		viewOf(s, Options{Width: 100, Height: 50}))
 }

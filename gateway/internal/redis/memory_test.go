@@ -46,7 +46,8 @@ type memory struct {
 }
 
 func newMemory() *memory {
-	return &memory{values: map[string]client.Value{}, deleted: map[string]uint64{}, guardOf: map[string][]int{}, changed: make(chan struct{})}
+	return &memory{values: map[string]client.Value{}, deleted: map[string]uint64{},
+		guardOf: map[string][]int{}, changed: make(chan struct{})}
 }
 
 func (m *memory) Table() *ring.Table {

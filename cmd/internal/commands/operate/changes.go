@@ -100,7 +100,8 @@ func newZone() *cobra.Command {
 	return operationCommand{
 		use: "zone NODE [ZONE]", short: "Change the zone of a node", minArgs: 1, maxArgs: 2, argNames: "NODE and ZONE, or NODE and --none",
 		long: `Set the zone of NODE. Copies of a partition are spread over as many zones as possible. The setting overrides the node's
---zone, also after restarts, until you set it to "default". With --none, NODE is a zone of its own. Its --machine stays.`,
+--zone, also after restarts, until you set it to "default". With --none, NODE is a zone of its own.
+NODE keeps its --machine.`,
 		example: "  kring zone n3 rack-2 --dry-run\n  kring zone n3 rack-2 --wait\n  kring zone n3 --none\n  kring zone n3 default",
 		registerFlags: func(cmd *cobra.Command) {
 			cmd.Flags().BoolVar(&none, "none", false, "no zone, even if the node was started with one")

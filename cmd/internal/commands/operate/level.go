@@ -17,8 +17,8 @@ const levelHelp = `Show the cluster level and the members that hold it back.
 
 The level determines which features of newer releases the members use. A new cluster starts at the newest level that its
 first members support. An upgrade keeps the level of the previous release, so its members work beside the new ones, and
-you can go back. Once every member runs the new release, run 'kring level raise'. The level never falls: from then on the
-cluster refuses older members.`
+you can go back. Once every member runs the new release, run 'kring level raise'. The level never falls: from then on
+the cluster refuses older members.`
 
 func newLevel() *cobra.Command {
 	cmd := cli.GetCommand[api.Cluster]{

@@ -103,7 +103,8 @@ func FuzzCommands(f *testing.F) {
 			for key, access := range spec.Keys(args) {
 				keys.declared[key] |= access
 			}
-			result, err := spec.Run(Env{NowMillis: 1e12, MaxValueBytes: 1000, MaxAnswerBytes: 100_000, PageBytes: 1000, Host: noPages{}}, keys, args)
+			env := Env{NowMillis: 1e12, MaxValueBytes: 1000, MaxAnswerBytes: 100_000, PageBytes: 1000, Host: noPages{}}
+			result, err := spec.Run(env, keys, args)
 			check.NoError(t, err)
 			if after := state(); result.Answer.IsError() || !spec.Writes() {
 				check.Equal(t, before, after)

@@ -105,7 +105,8 @@ func (c *call) scanTree(e *Entry, o ScanOptions) (items []member, next uint64) {
 		must(err)
 		start = max(start, name)
 	}
-	from, most, bytes := e.tree.Rank(keyOf(start)), int(min(max(o.Count, minScanMembers*int64(c.PageBytes)/tree.PageBytes, 1), maxScanMembers)), 0
+	from, bytes := e.tree.Rank(keyOf(start)), 0
+	most := int(min(max(o.Count, minScanMembers*int64(c.PageBytes)/tree.PageBytes, 1), maxScanMembers))
 	for m := range mapSeq(e.tree.Between(from, min(from+most+1, e.count()), false), parse) {
 		if !strings.HasPrefix(m.name, prefix) {
 			break

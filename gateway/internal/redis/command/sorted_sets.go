@@ -122,7 +122,8 @@ func (c *call) removeRange(i int, e *Entry, from, to int) {
 		return
 	case kept == 0:
 		e = nil
-	case e.paged && to-from > 4*kept && to-from > c.PageBytes/4 && e.members.estimateBytes(0, n)-e.members.estimateBytes(from, to) < fewPages*c.PageBytes:
+	case e.paged && to-from > 4*kept && to-from > c.PageBytes/4 &&
+		e.members.estimateBytes(0, n)-e.members.estimateBytes(from, to) < fewPages*c.PageBytes:
 		old := e
 		e = c.buildCollection(SortedSet, slices.Values(append(c.readMembers(old.members, 0, from, false), c.readMembers(old.members, to, n, false)...)))
 		e.Expiry, e.StoredAttributes = old.Expiry, old.StoredAttributes
