@@ -128,7 +128,9 @@ func TestEveryKindOfConcern(t *testing.T) {
 	}
 	saved := func(ago time.Duration) func(*cluster) {
 		return func(c *cluster) {
-			c.State.Backups = &kringv1.BackupNotes{StreamUnixMillis: c.Now.Add(-ago).UnixMilli()}
+			at, target := c.Now.Add(-ago).UnixMilli(), &kringv1.StreamTarget{Name: "/t"}
+			streams := []*kringv1.StreamNote{{Target: target, SavedUnixMillis: at}}
+			c.State.Backups = &kringv1.BackupNotes{StreamUnixMillis: at, Streams: streams}
 		}
 	}
 	causes := map[concern.Kind][]func(*cluster){

@@ -44,24 +44,19 @@ func TestExportThroughAnOldProxy(t *testing.T) {
 
 func TestOnlyTheGatewayEndsAnExport(t *testing.T) {
 	const a, b = "{\"key\":\"a\"}\n", "{\"key\":\"b\"}\n"
-	for _, summary := range []string{"{\"complete\":true,\"keys\":1}\n", ""} {
-		parts := map[string]string{"": a, Base64([]byte("a\x00")): b + summary}
-		if summary != "" {
-			parts[Base64([]byte("b\x00"))] = "{\"key\":\"written after the end\"}\n"
-		}
-		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if summary == "" && r.URL.Query().Has("summary") {
-				http.Error(w, `unknown query parameter "summary"`, http.StatusBadRequest)
-				return
-			}
-			fmt.Fprint(w, parts[r.URL.Query().Get("start_base64")])
-		}))
-		t.Cleanup(s.Close)
-		got := ""
-		take := func(line []byte) error { got += string(line); return nil }
-		require.NoError(t, clientOf(t, s.URL).Export(t.Context(), nil, take, func() bool { return false }))
-		require.Equal(t, a+b, got)
+	parts := map[string]string{
+		"":                      a,
+		Base64([]byte("a\x00")): b + "{\"complete\":true,\"keys\":1}\n",
+		Base64([]byte("b\x00")): "{\"key\":\"written after the end\"}\n",
 	}
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, parts[r.URL.Query().Get("start_base64")])
+	}))
+	t.Cleanup(s.Close)
+	got := ""
+	take := func(line []byte) error { got += string(line); return nil }
+	require.NoError(t, clientOf(t, s.URL).Export(t.Context(), nil, take, func() bool { return false }))
+	require.Equal(t, a+b, got)
 }
 
 // exportFrom exports from a server whose nth answer is that of answer. It allows so many retries.

@@ -60,7 +60,7 @@ func TestLabelsOfNodes(t *testing.T) {
 		{&kringv1.NodeInfo{Member: &kringv1.Member{State: draining}, Copies: 1}, "draining", 0},
 		{&kringv1.NodeInfo{Member: &kringv1.Member{State: draining}}, "drained", 0},
 		{&kringv1.NodeInfo{Member: &kringv1.Member{State: draining}, Suspect: true, GossipAlive: true}, "suspect", 0},
-		{&kringv1.NodeInfo{Member: &kringv1.Member{State: draining}, Suspect: true, Joining: 2}, "down", 2},
+		{&kringv1.NodeInfo{Member: &kringv1.Member{State: draining}, Down: new(true), Joining: 2}, "down", 2},
 	} {
 		n := LabeledMembers(&kringv1.GetClusterResponse{Nodes: []*kringv1.NodeInfo{test.node}}, nil).Nodes[0]
 		require.Equal(t, test.label, n.Label, test.node)

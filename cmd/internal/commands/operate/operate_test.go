@@ -28,7 +28,6 @@ type fakeOperations struct {
 	ends   string // state of the operation at its end
 	away   int    // number of requests that fail before one succeeds
 	limits api.Limits
-	older  bool // it knows no pause of the balance
 
 	moved, minimum *api.Work
 }
@@ -59,7 +58,6 @@ func (f *fakeOperations) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/v1/cluster/rebalance" && r.Method == http.MethodPut:
 		f.limits = api.Limits{}
 		_ = json.Unmarshal(body, &f.limits)
-		f.limits.BalancePaused = f.limits.BalancePaused && !f.older
 		answer(200, f.limits)
 	case path == "/v1/cluster/rebalance":
 		answer(200, api.Rebalance{Settings: f.limits, Transfers: []api.Transfer{{Partition: 7, From: "n3", To: "n4", Reason: "drain", Phase: "snapshot"}}})
@@ -309,9 +307,6 @@ func TestOperationsAndLimits(t *testing.T) {
 	require.True(t, f.limits.Paused && f.limits.BalancePaused)
 	kring("rebalance", "resume", "--addr", addr)
 	require.False(t, f.limits.Paused || f.limits.BalancePaused)
-	f.older = true
-	_, _, refusal := kring("rebalance", "pause", "--balance", "--addr", addr)
-	require.Contains(t, refusal, "the balance is not paused")
 	_, out, _ = kring("rebalance", "--addr", addr)
 	require.Contains(t, out, "7          n3    n4  drain   snapshot")
 }
