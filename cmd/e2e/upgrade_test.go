@@ -222,6 +222,7 @@ func TestUpgradeOfAnOldStandby(t *testing.T) {
 	const n = 100
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return source.putInTheEnd(ctx, i, 0) }))
 	p.backup = startDaemon(t, "", p.source.env, old, "backup", p.target, "--continuous")
+	p.backup.awaitSaying(t, "is complete")
 	p.follower = startDaemon(t, "", p.standby.env, old, "restore", p.target, "--follow")
 	p.sync(t)
 
