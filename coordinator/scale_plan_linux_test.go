@@ -75,7 +75,9 @@ func sizeOfScale() scaleSize {
 }
 
 func (s scaleSize) settings() ring.Settings {
-	return ring.Settings{ClusterID: "k", Partitions: uint32(s.partitions), Replicas: 3, MinInSync: 2}
+	return ring.Settings{
+		ClusterID: "k", Partitions: uint32(s.partitions), Replicas: 3, MinInSync: 2, Level: ring.NewestLevel,
+	}
 }
 
 func (s scaleSize) node(i int) ring.Member {

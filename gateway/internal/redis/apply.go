@@ -160,7 +160,7 @@ func (at *attempt) checkWriteLimits(uses []keyAccess) error {
 		at.txnBytes, s.txnBytes = at.txnBytes+bytes-s.txnBytes, bytes
 	}
 	if at.opCount() > at.keyLimit {
-		return tooManyKeys(client.MaxAtomicOps)
+		return at.tooManyKeys()
 	}
 	if at.txnBytes > client.MaxAtomicBytes && at.opCount() > 1 {
 		return errTooManyBytes

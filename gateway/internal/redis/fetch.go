@@ -122,7 +122,7 @@ func (at *attempt) fetchKeys(uses []keyAccess) error {
 	case at.needsBulk(len(at.undeclaredKeys) + len(at.hints.undeclaredKeys)), at.mayBeBulk && at.opCount() > at.keyLimit:
 		err = errRetryAsBulk
 	case at.opCount() > at.keyLimit:
-		err = tooManyKeys(client.MaxAtomicOps)
+		err = at.tooManyKeys()
 	case len(missing) > 0:
 		err = at.loadEntries(missing)
 	}

@@ -52,7 +52,7 @@ func TestLimitsOfATransaction(t *testing.T) {
 
 	d := open(t, newMemory())
 	p, large := d.dial(), strings.Repeat("x", 1<<20)
-	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 10000 keys…",
+	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 100000 keys…",
 		p.do("eval", "for i = 1, 100001 do redis.call('set', i, i) end", "0"))
 	p.requireAnswer("-LIMIT a command, MULTI or script may use at most 10000 keys…",
 		p.do(numbered("watch", 10_001, "k#")...))

@@ -31,7 +31,7 @@ func (at *attempt) publish(t *task, args []string) (resp.Value, error) {
 	}
 	switch {
 	case len(at.messages) == 0 && at.opCount() >= at.keyLimit:
-		return resp.Null, tooManyKeys(client.MaxAtomicOps)
+		return resp.Null, at.tooManyKeys()
 	case at.txnBytes+bytes > client.MaxAtomicBytes && at.txnBytes > 0:
 		return resp.Null, errTooManyBytes
 	}
