@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/ring"
 )
 
 // scaleJoiners is how many nodes may join after the cluster has formed.
@@ -40,7 +41,9 @@ func (s *scaleChild) gossipOf(others func() []gossip.Member) func() []gossip.Mem
 	return func() []gossip.Member {
 		members := others()
 		for i := range s.Nodes + scaleJoiners {
-			members = append(members, gossip.Member{ID: fmt.Sprintf("n%04d", i), Role: gossip.RoleNode, Alive: true})
+			members = append(members, gossip.Member{
+				ID: fmt.Sprintf("n%04d", i), Role: gossip.RoleNode, Alive: true, NewestLevel: ring.NewestLevel,
+			})
 		}
 		return members
 	}
