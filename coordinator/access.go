@@ -6,13 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -123,11 +119,6 @@ func (l *leader) createFirstToken(now time.Time) error {
 }
 
 func (c *Coordinator) revokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
-	if settings, note := c.fsm.settingsAndStandby(); settings.Fence.Standby() &&
-		settings.Level < clusterlevel.StandbyRecord && slices.Contains(note.GetTokens(), req.GetName()) {
-		return nil, kverr.Newf(kverr.Conflict, "below cluster level %d, this standby would copy the token again: revoke it at the source, or "+
-			"first run 'kring level raise' here", clusterlevel.StandbyRecord)
-	}
 	existed := c.fsm.tokens().encoded == nil && req.GetName() == access.Anonymous
 	for _, t := range c.fsm.tokens().encoded.GetTokens() {
 		existed = existed || t.GetName() == req.GetName()
@@ -180,13 +171,4 @@ func hasCopies(t *ring.Table, id ring.NodeID) bool {
 	return slices.ContainsFunc(t.Partitions, func(p ring.Partition) bool {
 		return state.NamesNode(p.InSync, id) || state.NamesNode(p.Joining, id)
 	})
-}
-
-// PutToken explains the error of a leader whose release knows no tokens.
-func (p peerClient) PutToken(ctx context.Context, req *kringv1.PutTokenRequest, options ...grpc.CallOption) (*kringv1.PutTokenResponse, error) {
-	resp, err := p.AccessServiceClient.PutToken(ctx, req, options...)
-	if status.Code(err) == codes.Unimplemented {
-		return nil, kverr.New(kverr.UpgradeFirst, "the leading coordinator runs an older release, which knows no tokens: restart it with this one")
-	}
-	return resp, err
 }

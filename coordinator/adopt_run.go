@@ -15,6 +15,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/internal/adopt"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -73,7 +74,7 @@ func (l *leader) warnOfUncertainSettings(f *adopt.Result) error {
 		return nil
 	}
 	l.cfg.Logger.Warn(f.SettingsWarning)
-	if f.Table.Settings.Level < ring.ConcernLevel {
+	if f.Table.Settings.Level < clusterlevel.Concerns {
 		return nil
 	}
 	_, err := l.propose("note_events", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteEvents{
@@ -206,9 +207,18 @@ func (f *recordsFetcher) fetchOne(ctx context.Context, address string, table boo
 	return adopt.DecodeRecords(resp)
 }
 
-// checkCanPropose returns an error if this coordinator does not lead, if it was restored and still waits for the nodes, or if
-// a new cluster has no settings yet. Calls that make decisions or return them check it first.
+// checkCanPropose returns an error unless checkKnowsCluster passes, and the cluster level is at the floor. Calls that
+// make decisions or return them check it first.
 func (c *Coordinator) checkCanPropose() error {
+	if err := checkKnowsCluster(c); err != nil {
+		return err
+	}
+	return checkAtFloor(c)
+}
+
+// checkKnowsCluster returns an error if this coordinator does not lead, if it was restored and still waits for the
+// nodes, or if a new cluster has no settings yet.
+func checkKnowsCluster(c *Coordinator) error {
 	if err := c.checkLeading(); err != nil {
 		return err
 	}

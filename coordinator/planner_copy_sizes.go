@@ -20,8 +20,7 @@ const (
 )
 
 // copySizes holds the size and the load of each partition. It is the only source of both. The leader requests a survey in its answers
-// to heartbeats, and each primary reports its partitions. From ring.WeightLevel on, a routine survey precedes each sample of the
-// weights. Below it, the leader requests one only for moves, because it costs older nodes much more.
+// to heartbeats, and each primary reports its partitions. A routine survey precedes each sample of the weights.
 type copySizes struct {
 	mu              sync.Mutex
 	latestSurvey    uint64 // 0: none
@@ -245,8 +244,8 @@ func newSizeEstimator(measured map[ring.PartitionID]uint64, onDisk func() uint64
 	}
 }
 
-// meanCopyOnDisk returns the disk space of the nodes without their logs, divided by their copies. Nodes of older releases
-// report nothing better.
+// meanCopyOnDisk returns the disk space of the nodes without their logs, divided by their copies. It is the
+// estimate until a survey has ended.
 func (h *heartbeatTracker) meanCopyOnDisk() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -20,8 +20,8 @@ import (
 // heard yet.
 const firstHeartbeatsTimeout = 2 * time.Second
 
-// isBehindNode reports whether a node knows more than this coordinator has applied. Below clusterlevel.History, only
-// the version of its partition map shows that.
+// isBehindNode reports whether a node knows more than this coordinator has applied. A node from below
+// clusterlevel.History has no decision, so only the version of its partition map shows that.
 func (m *stateMachine) isBehindNode(req *kringv1.HeartbeatRequest) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -82,10 +82,14 @@ func checkNoRollback(ctx context.Context, c *Coordinator) error {
 			return kverr.Retry(kverr.Unavailable, leaderTickInterval, "the new leader has not heard the nodes yet: ask again")
 		}
 	}
-	if found := c.rollbackDetector.Result(); found.RolledBack() {
-		return kverr.Newf(kverr.Conflict, "%s: %s", rollbackReason(found), history.RollbackRemedy)
+	return rollbackError(c.rollbackDetector.Result())
+}
+
+func rollbackError(found history.Result) error {
+	if !found.RolledBack() {
+		return nil
 	}
-	return nil
+	return kverr.Newf(kverr.Conflict, "%s: %s", rollbackReason(found), history.RollbackRemedy)
 }
 
 // awaitsFirstHeartbeats reports whether this leader is new, and has not heard a node that should be running.

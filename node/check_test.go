@@ -69,7 +69,7 @@ func checkedCluster(t *testing.T, nodes int, first checkedStore, configure func(
 		wrapped.Store = s
 		return wrapped, nil
 	}
-	c.startAll(nodes, ring.Settings{Partitions: checkedPartitions, Replicas: uint32(nodes), MinInSync: 1, Level: ring.NewestLevel})
+	c.startAll(nodes, ring.Settings{Partitions: checkedPartitions, Replicas: uint32(nodes), MinInSync: 1})
 	return c, c.client()
 }
 

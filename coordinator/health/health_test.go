@@ -128,7 +128,9 @@ func TestEveryKindOfConcern(t *testing.T) {
 	}
 	saved := func(ago time.Duration) func(*cluster) {
 		return func(c *cluster) {
-			c.State.Backups = &kringv1.BackupNotes{StreamUnixMillis: c.Now.Add(-ago).UnixMilli()}
+			at, target := c.Now.Add(-ago).UnixMilli(), &kringv1.StreamTarget{Name: "/t"}
+			streams := []*kringv1.StreamNote{{Target: target, SavedUnixMillis: at}}
+			c.State.Backups = &kringv1.BackupNotes{StreamUnixMillis: at, Streams: streams}
 		}
 	}
 	causes := map[concern.Kind][]func(*cluster){
@@ -245,7 +247,7 @@ func fenced(mode ring.FenceMode, change func(*kringv1.StandbyNote)) func(*cluste
 	return func(c *cluster) {
 		c.State.Table.Settings.Fence.Mode = mode
 		if now := c.Now.UnixMilli(); change != nil {
-			progress := &kringv1.StandbyProgress{Applied: new(kringv1.SegmentPlace)}
+			progress := &kringv1.StandbyProgress{Applied: new(kringv1.SegmentPlace), Round: 1}
 			c.State.Standby = &kringv1.StandbyNote{Progress: progress, NotedUnixMillis: now, CurrentUnixMillis: now}
 			change(c.State.Standby)
 		}

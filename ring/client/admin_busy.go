@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -18,7 +16,7 @@ import (
 type NodeBusy struct {
 	Node ring.NodeID
 	Busy *kringv1.GetBusyResponse // nil if there is an error
-	Err  error                    // the node did not answer, or its release does not report this (UpgradeFirst)
+	Err  error                    // the node did not answer
 }
 
 // Busy asks every member that is up for what causes the most load, at most limit rows of each kind. The result has one entry
@@ -51,9 +49,6 @@ func (c *Client) fetchBusy(ctx context.Context, m *ring.Member, req *kringv1.Get
 		return nil, kerr
 	}
 	resp, err := n.client.GetBusy(ctx, req)
-	if status.Code(err) == codes.Unimplemented {
-		return nil, kverr.Newf(kverr.UpgradeFirst, "the release of node %s does not report busy partitions and keys", m.Node)
-	}
 	if err != nil {
 		return nil, kverr.FromGRPC(err)
 	}

@@ -28,7 +28,7 @@ const (
 type UsageGap struct {
 	Node       ring.NodeID // their primary
 	Partitions int
-	Err        error // why the primary did not count them; UpgradeFirst: its release cannot
+	Err        error // why the primary did not count them
 }
 
 // Usage asks the nodes which keys with a prefix take the space, and calls add for each answer, one at a time. If within is not
@@ -146,8 +146,6 @@ func (u *usageCall) request(ctx context.Context, id ring.NodeID, partitions []ui
 	switch code := status.Code(err); {
 	case err == nil:
 		return resp, nil
-	case code == codes.Unimplemented:
-		return nil, kverr.Newf(kverr.UpgradeFirst, "the release of node %s cannot measure keys: upgrade it", id)
 	case code == codes.DeadlineExceeded:
 		return nil, kverr.Newf(kverr.Unavailable, "node %s did not answer in time", id)
 	}

@@ -20,7 +20,8 @@ import (
 const (
 	maxPromotionAttempts = 3               // each outlasts a failover
 	leaseReleaseTimeout  = 5 * time.Second // applies after a promotion has failed
-	// readOnlyProofTimeout is how long a promotion waits for a sign that its source is still read-only. Older releases give one every 15 s.
+	// readOnlyProofTimeout is how long a promotion waits for a sign that its source is still read-only. A source of an
+	// older release gives one every 15 s.
 	readOnlyProofTimeout = 20 * time.Second
 )
 
@@ -225,7 +226,7 @@ func possibleLossError(p *progress) error {
 func newPromoteResult(s *kringv1.FenceState, earlier bool) *PromoteResult {
 	n := s.GetStandby()
 	p := n.GetProgress()
-	mayLackTokens := p.GetTokensStale() || p.GetApplied() == nil || !levelSupportsRecord(s)
+	mayLackTokens := p.GetTokensStale() || p.GetApplied() == nil
 	result := &PromoteResult{
 		Source: p.GetSource(), Problem: p.GetProblem(), Earlier: earlier, HasTokens: n.GetHasTokens(), Tokens: n.GetTokens(), Clashing: n.GetClashingTokens(),
 		Exact: role.IsAtConsistentCut(n), TokensStale: n.GetHasTokens() && mayLackTokens,

@@ -10,8 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -109,20 +107,6 @@ func TestCallerIsRefusedWhileTheTokensAreUnknown(t *testing.T) {
 		require.ErrorContains(t, c.Caller("").CheckRead([]byte("k")), tokensUnknownMessage)
 		require.Equal(t, accessListWait, time.Since(c.Started))
 	})
-}
-
-// TestGatewayBesideReleasedNodes: nodes of the first releases cannot tell the tokens. Below a certain cluster level there
-// are none.
-func TestGatewayBesideReleasedNodes(t *testing.T) {
-	c := newCore(t, func(c *Config) {
-		c.FetchAccess = func(context.Context, string, *kringv1.GetAccessRequest) (*kringv1.GetAccessResponse, error) {
-			return nil, status.Error(codes.Unimplemented, "unknown method GetAccess")
-		}
-	})
-	var table ring.Table
-	require.NotNil(t, c.fetchAccessFromNode(t.Context(), &table, "n1"))
-	table.Settings.Level = ring.TokenLevel
-	require.Nil(t, c.fetchAccessFromNode(t.Context(), &table, "n1"))
 }
 
 func TestObserve(t *testing.T) {

@@ -192,9 +192,6 @@ func (c *conn) setKeyspaceEvents(call *call, text string) resp.Value {
 		return resp.OK
 	case call.rights.Admin() != nil:
 		return errorAnswer(c.auditAuthError(call.rights.Admin()))
-	case c.clusterLevel() < ring.NotificationLevel:
-		return errorAnswer(limitErrorf("keyspace notifications need cluster level %d, and this cluster has level %d: once all members run this "+
-			"release, run 'kring level raise'", ring.NotificationLevel, c.clusterLevel()))
 	}
 	if _, err := c.Client.Put(ctx, []byte(layout.NotifySettingKey), []byte(selected), client.NoDefaultTTL()); err != nil {
 		return errorAnswer(err)

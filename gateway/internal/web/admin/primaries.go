@@ -39,7 +39,7 @@ func (a *Admin) putPrimaries(ctx context.Context, x *exchange.Exchange, _ exchan
 	}
 	control := a.config.Control
 	if _, err := control.SetPrimaryZones(ctx, &kringv1.SetPrimaryZonesRequest{Zones: body.Zones}); err != nil {
-		return a.explainLevelTooLow(translateNotFound(err), "preferred zones need", ring.StandingLevel)
+		return translateNotFound(err)
 	}
 	decided := *t // this gateway may not have the new partition map yet
 	decided.Settings.PrimaryZones = zones
