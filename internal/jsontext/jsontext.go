@@ -1,70 +1,92 @@
-// Package jsontext reads and writes JSON strings without changing a character. encoding/json replaces halves of surrogate
-// pairs when it reads, and writes six bytes for each of < > & and for most control characters.
+// Package jsontext adds to encoding/json/jsontext what the gateway and the commands share: JSON that is one line for
+// every reader, and the attributes of a key.
 package jsontext
 
 import (
 	"bytes"
-	"strconv"
-	"unicode/utf16"
-)
+	"encoding/base64"
+	"encoding/json/jsontext"
+	"maps"
+	"slices"
+	"unicode/utf8"
 
-const hexDigits = "0123456789abcdef"
+	"golang.org/x/text/encoding/charmap"
+)
 
 // AppendString appends text, which must be UTF-8, as a JSON string. It escapes only what JSON requires.
 func AppendString[T string | []byte](to []byte, text T) []byte {
-	to = append(to, '"')
-	from := 0
-	for i := range len(text) {
-		c := text[i]
-		if c >= ' ' && c != '"' && c != '\\' {
-			continue
-		}
-		to = append(to, text[from:i]...)
-		from = i + 1
-		switch c {
-		case '"', '\\':
-			to = append(to, '\\', c)
-		case '\n':
-			to = append(to, '\\', 'n')
-		case '\r':
-			to = append(to, '\\', 'r')
-		case '\t':
-			to = append(to, '\\', 't')
-		default:
-			to = append(to, '\\', 'u', '0', '0', hexDigits[c>>4], hexDigits[c&15])
-		}
-	}
-	return append(append(to, text[from:]...), '"')
+	to, _ = jsontext.AppendQuote(to, text) // only text that is not UTF-8 fails
+	return to
 }
 
-// HasLoneSurrogate reports whether a valid JSON text has an escape such as \ud83d without its other half, which is no character.
-func HasLoneSurrogate(text []byte) bool {
-	for {
-		i := bytes.IndexByte(text, '\\')
-		if i < 0 || i+1 >= len(text) {
-			return false
-		}
-		if text[i+1] != 'u' {
-			text = text[i+2:]
-			continue
-		}
-		r := parseHexRune(text[i+2:])
-		text = text[min(i+6, len(text)):]
-		if !utf16.IsSurrogate(r) {
-			continue
-		}
-		if len(text) < 6 || text[0] != '\\' || text[1] != 'u' || utf16.DecodeRune(r, parseHexRune(text[2:])) == '\ufffd' {
-			return true
-		}
-		text = text[6:]
+// AppendWebString is AppendString with the further escapes of json.Marshal: < > & U+2028 and U+2029.
+func AppendWebString[T string | []byte](to []byte, text T) []byte {
+	begin := len(to)
+	to = AppendString(to, text)
+	has := func(c byte) bool { return bytes.IndexByte(to[begin:], c) >= 0 }
+	if has('<') || has('>') || has('&') || has("\u2028"[0]) {
+		to, _ = jsontext.AppendFormat(to[:begin], to[begin:], webEscapes...) // the string is valid
 	}
+	return to
 }
 
-// parseHexRune returns the value of four hexadecimal digits.
-func parseHexRune(digits []byte) rune {
-	n, err := strconv.ParseUint(string(digits[:min(4, len(digits))]), 16, 32)
-	if err != nil {
-		return 0 // not in valid JSON
+var webEscapes = []jsontext.Options{jsontext.EscapeForHTML(true), jsontext.EscapeForJS(true)}
+
+// Unquote returns the text of a JSON string that a decoder has accepted. It may share memory with quoted.
+func Unquote(quoted []byte) ([]byte, error) {
+	if end := len(quoted) - 1; bytes.IndexByte(quoted, '\\') < 0 {
+		return quoted[1:end:end], nil
 	}
-	return rune(n)
+	return jsontext.AppendUnquote(nil, quoted)
+}
+
+// AppendAttributes appends the members of a line for those attributes that are not empty, each after a comma.
+func AppendAttributes(to []byte, contentType, contentEncoding string, meta map[string]string) []byte {
+	begin := len(to)
+	if contentType != "" {
+		to = AppendString(append(to, `,"content_type":`...), HeaderText(contentType))
+	}
+	if contentEncoding != "" {
+		to = AppendString(append(to, `,"content_encoding":`...), HeaderText(contentEncoding))
+	}
+	plain, encoded := SplitMeta(meta)
+	return EscapeLineEnds(appendObject(appendObject(to, `,"meta":{`, plain), `,"meta_base64":{`, encoded), begin)
+}
+
+// appendObject appends the members after start, unless there are none.
+func appendObject(to []byte, start string, members map[string]string) []byte {
+	if len(members) == 0 {
+		return to
+	}
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		to = AppendString(append(to, start...), name)
+		to = AppendString(append(to, ':'), members[name])
+		start = ","
+	}
+	return append(to, '}')
+}
+
+// SplitMeta returns the metadata that is UTF-8, and the rest in base64url. HTTP headers carry any bytes above 0x7f,
+// such as text in ISO 8859-1, and JSON does not.
+func SplitMeta(meta map[string]string) (plain, encoded map[string]string) {
+	plain = meta
+	for name, value := range meta {
+		if utf8.ValidString(value) {
+			continue
+		}
+		if encoded == nil {
+			plain, encoded = maps.Clone(meta), map[string]string{}
+		}
+		delete(plain, name)
+		encoded[name] = base64.RawURLEncoding.EncodeToString([]byte(value))
+	}
+	return plain, encoded
+}
+
+// HeaderText returns a content type or encoding as UTF-8. Other bytes are taken for ISO 8859-1, as HTTP did.
+func HeaderText(field string) string {
+	if !utf8.ValidString(field) {
+		field, _ = charmap.ISO8859_1.NewDecoder().String(field) // every byte is a character
+	}
+	return field
 }

@@ -2,7 +2,6 @@ package jsontext_test
 
 import (
 	"encoding/json"
-	"strings"
 	"testing"
 	"unicode/utf8"
 
@@ -11,7 +10,7 @@ import (
 	"github.com/kringdb/kring/internal/jsontext"
 )
 
-// FuzzString checks that encoding/json reads what AppendString writes, and that no pair of a whole text is called half.
+// FuzzString checks that Unquote returns what AppendString got, and that AppendWebString equals json.Marshal.
 func FuzzString(f *testing.F) {
 	for _, text := range []string{"", "plain", "\"\\\n\r\t\x00\x1f\x7f", "<a & b>", "é\u2028😀", `\ud83d`} {
 		f.Add(text)
@@ -20,28 +19,16 @@ func FuzzString(f *testing.F) {
 		if !utf8.ValidString(text) {
 			t.Skip()
 		}
-		quoted := jsontext.AppendString(nil, text)
-		var back string
-		require.NoError(t, json.Unmarshal(quoted, &back))
-		require.Equal(t, text, back)
-		escaped, err := json.Marshal(text)
+		back, err := jsontext.Unquote(jsontext.AppendString(nil, text))
 		require.NoError(t, err)
-		require.False(t, jsontext.HasLoneSurrogate(escaped))
+		require.Equal(t, text, string(back))
+		want, err := json.Marshal(text)
+		require.NoError(t, err)
+		require.Equal(t, "<"+string(want), string(jsontext.AppendWebString([]byte("<"), text)))
 	})
 }
 
-// FuzzHalfPair checks HasLoneSurrogate against the replacement characters of encoding/json.
-func FuzzHalfPair(f *testing.F) {
-	for _, text := range []string{`"\ud83d"`, `"\ud83d\ude00"`, `"\\ud83d"`, `"\ude00\ud83d"`, `"\ud83d\u0061"`, `"\\\ud83d"`, `"\ud83d\ud83d\ude00"`, `"\ud83`, `"\`} {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		half := jsontext.HasLoneSurrogate([]byte(text))
-		var back string
-		if json.Unmarshal([]byte(text), &back) != nil || strings.Contains(text, "\ufffd") || !utf8.ValidString(text) ||
-			strings.Contains(strings.ToLower(text), `\ufffd`) {
-			return // only that it does not panic
-		}
-		require.Equal(t, strings.Contains(back, "\ufffd"), half, "%s", text)
-	})
+func TestAttributesThatAreNotUTF8(t *testing.T) {
+	got := jsontext.AppendAttributes(nil, "text/K\xf6ln\x85", "", map[string]string{"b": "ö", "a": "1", "c": "\xf6"})
+	require.Equal(t, `,"content_type":"text/Köln\u0085","meta":{"a":"1","b":"ö"},"meta_base64":{"c":"9g"}`, string(got))
 }

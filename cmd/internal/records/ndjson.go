@@ -30,6 +30,7 @@ type ndjsonReader struct {
 	longLine  []byte // holds a line that is longer than the buffer
 	line      int
 	listing   listingCheck
+	members   memberReader
 }
 
 func newNDJSONReader(from *bufio.Reader, o *Options, crEndsRow bool) *ndjsonReader {
@@ -191,28 +192,28 @@ func (o *parsedLine) isWithdrawal() bool {
 }
 
 func (n *ndjsonReader) parseRecord(text []byte) (Record, error) {
-	if !utf8.Valid(text) {
-		return Record{}, n.errEncoding(n.line)
-	}
-	if text[0] != '{' || !json.Valid(text) {
-		return Record{}, n.invalidLineError(text)
-	}
 	o := parsedLine{needsRewrite: n.Prefix != "" || n.Key != "key" || n.Value != "value"}
-	err := forEachMember(text, func(name, value []byte) error {
-		f := n.field(name)
-		switch {
+	repeated := fieldUnknown
+	err := n.members.forEach(text, func(quotedName, value []byte) error {
+		name, err := jsontext.Unquote(quotedName)
+		switch f := n.field(name); {
 		case f == fieldUnknown:
 			o.unknownField = name
 		case o.fields[f] != nil:
-			return n.errorf("has the field %s twice: leave one of them", displayText(fieldNames[f]))
+			repeated = f
 		case string(value) == "null":
 			o.needsRewrite = true
 		default:
 			o.fields[f] = value
 		}
-		return nil
+		return err
 	})
-	if err == nil && !n.wholeLine {
+	switch {
+	case err != nil:
+		err = n.invalidLineError(text)
+	case repeated != fieldUnknown:
+		err = n.errorf("has the field %s twice: leave one of them", displayText(fieldNames[repeated]))
+	case !n.wholeLine:
 		err = n.check(&o)
 	}
 	if err != nil {
@@ -222,7 +223,7 @@ func (n *ndjsonReader) parseRecord(text []byte) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	r := Record{Line: n.line, KeyHash: hashKey(key)}
+	r := Record{Line: n.line, KeyHash: hashKey(key), key: key}
 	isPart := string(o.fields[fieldContentType]) == `"`+tree.PartType+`"`
 	if err := n.listing.addRecord(n.line, o.fields[fieldKeys], isPart); err != nil {
 		return Record{}, err
@@ -243,7 +244,7 @@ func (n *ndjsonReader) parseRecord(text []byte) (Record, error) {
 	return r, err
 }
 
-// check checks what the gateway cannot check: whether the line is meant to be imported, and whether its text is complete.
+// check checks what the gateway cannot check: whether the line is meant to be imported.
 func (n *ndjsonReader) check(o *parsedLine) error {
 	f := &o.fields
 	op := string(f[fieldOp])
@@ -265,15 +266,6 @@ func (n *ndjsonReader) check(o *parsedLine) error {
 	}
 	if f[fieldValue] == nil && f[fieldValueBase64] == nil {
 		return n.errorf(`has no value: an empty one is "value":""`)
-	}
-	for _, i := range []field{fieldValue, fieldContentType, fieldContentEncoding, fieldMeta} {
-		text := f[i]
-		if i == fieldValue && (len(text) == 0 || text[0] != '"') { // the value is this text itself
-			continue
-		}
-		if bytes.Contains(text, []byte(`\u`)) && jsontext.HasLoneSurrogate(text) {
-			return n.errorf("%w: correct the field %s, or write the bytes of a value in value_base64", errSurrogate, fieldNames[i])
-		}
 	}
 	if value := f[fieldValue]; len(value) > shortLineBytes && value[0] == '"' && bytes.IndexByte(value, '\\') >= 0 {
 		o.needsRewrite = true
@@ -302,9 +294,9 @@ func (n *ndjsonReader) key(o *parsedLine) ([]byte, error) {
 	case quotedKey[0] != '"':
 		return nil, n.errorf("has a key that is not text: write it in quotation marks, such as %s", exampleLine)
 	}
-	key, err := decodeString(quotedKey)
+	key, err := jsontext.Unquote(quotedKey)
 	if err != nil {
-		return nil, n.errorf("%w: correct the key, or write its bytes in key_base64", err)
+		return nil, err
 	}
 	if encoded != nil {
 		key, err = base64.RawURLEncoding.DecodeString(strings.TrimRight(string(key), "="))
@@ -328,9 +320,9 @@ func (n *ndjsonReader) rewriteLine(o *parsedLine, key []byte, size int) ([]byte,
 		}
 		text = append(text, ',')
 		if f == fieldValue && len(value) > shortLineBytes && value[0] == '"' {
-			decoded, err := decodeString(value)
+			decoded, err := jsontext.Unquote(value)
 			if err != nil {
-				return nil, n.errorf("%w: correct the value", err)
+				return nil, err
 			}
 			text = AppendValue(text, decoded)
 			continue
@@ -340,8 +332,15 @@ func (n *ndjsonReader) rewriteLine(o *parsedLine, key []byte, size int) ([]byte,
 	return append(text, "}\n"...), nil
 }
 
-// invalidLineError explains a line that is no JSON object.
+// invalidLineError explains a line that memberReader has refused.
 func (n *ndjsonReader) invalidLineError(text []byte) error {
+	if !utf8.Valid(text) {
+		return n.errEncoding(n.line)
+	}
+	if text[0] == '{' && json.Valid(text) { // the only other fault that version 1 of encoding/json accepts
+		return n.errorf(`has half of a surrogate pair, such as \ud83d alone, which is no character: ` +
+			"correct it, or write the bytes in key_base64 or value_base64")
+	}
 	if len(text) <= 2 && n.line == 1 {
 		return errors.New("line 1 is not a whole JSON object: write one object on each line, for example with: jq -c . FILE")
 	}

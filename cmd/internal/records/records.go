@@ -50,6 +50,7 @@ type Record struct {
 	Text    []byte // the line for POST /v1/batch, with the line end
 	Line    int    // where it begins in the file; 0: the source has no lines
 	KeyHash uint64
+	key     []byte // set for rows and lines; valid until the next record is read
 }
 
 // File returns the records of a file.

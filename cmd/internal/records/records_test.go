@@ -2,6 +2,8 @@ package records
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"io"
 	"strings"
@@ -411,23 +413,27 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// FuzzMembers: the members of an object are those that encoding/json finds.
+// FuzzMembers: a line is split if encoding/json/v2 accepts it as an object, and has the members that it finds.
 func FuzzMembers(f *testing.F) {
-	f.Add(`{"a":1,"b":[{"c":"}"}, -1.5e3 ],"\u0064":"\\\"","e":{},"f":true , "g" : null }`)
-	f.Add(`{ }`)
+	for _, text := range []string{
+		`{"a":1,"b":[{"c":"}"}, -1.5e3 ],"\u0064":"\\\"","e":{},"f":true , "g" : null }`,
+		`{ }`, `{}{}`, `{"a":1,}`, `{"a":1`, `[]`, `{"a":["\ud83d"]}`, "{\"\xff\":1}", `{"a":1,"a":2}`,
+	} {
+		f.Add(text)
+	}
 	f.Fuzz(func(t *testing.T, text string) {
+		text = strings.TrimSpace(text)
 		var want map[string]json.RawMessage
-		if text = strings.TrimSpace(text); !strings.HasPrefix(text, "{") || json.Unmarshal([]byte(text), &want) != nil || strings.Contains(text, `\u`) {
-			return
-		}
+		wantErr := jsonv2.Unmarshal([]byte(text), &want, jsontext.AllowDuplicateNames(true))
 		got := map[string]json.RawMessage{}
-		require.NoError(t, forEachMember([]byte(text), func(name, value []byte) error {
-			got[strings.ToValidUTF8(string(name), "\ufffd")] = value
-			return nil
-		}))
-		require.Len(t, got, len(want), "%q", text)
-		for name, value := range want {
-			require.Equal(t, string(value), string(got[name]), "%q", text)
+		err := new(memberReader).forEach([]byte(text), func(quoted, value []byte) error {
+			name, err := jsontext.AppendUnquote(nil, quoted)
+			got[string(name)] = value
+			return err
+		})
+		require.Equal(t, wantErr == nil && want != nil, err == nil, "%q", text)
+		if err == nil {
+			require.Equal(t, want, got, "%q", text)
 		}
 	})
 }

@@ -225,7 +225,7 @@ func (t *tableReader) record() (Record, error) {
 	if t.Prefix != "" {
 		key = append([]byte(t.Prefix), cell...)
 	}
-	r := Record{Line: t.rows.Line(), KeyHash: hashKey(key)}
+	r := Record{Line: t.rows.Line(), KeyHash: hashKey(key), key: key}
 	if t.valueColumn >= 0 {
 		value := t.rows.Cell(t.valueColumn)
 		r.Text = append(AppendKey(append(make([]byte, 0, len(key)+len(value)+32), '{'), key), ',')

@@ -1,7 +1,6 @@
 package records
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -59,7 +58,7 @@ func (u *uniqueKeys) check(next func() (Record, error)) func() (Record, error) {
 }
 
 func (u *uniqueKeys) add(r *Record) error {
-	key := r.keyText()
+	key := r.key
 	row := rowSlot{
 		key: maphash.Bytes(u.seed, key) | 1<<63, record: uint32(maphash.Bytes(u.seed, r.Text)), line: uint32(r.Line),
 	}
@@ -117,14 +116,8 @@ func (u *uniqueKeys) checkOverflow() error {
 	})
 }
 
-// keyText returns the first member of a record whose line AppendKey has begun.
-func (r *Record) keyText() []byte {
-	return r.Text[1:endOfValue(r.Text, bytes.IndexByte(r.Text, ':')+1)]
-}
-
-func errSharedKey(keyText []byte, firstLine, line uint64) error {
-	_, quoted, _ := bytes.Cut(keyText, []byte(":"))
+func errSharedKey(key []byte, firstLine, line uint64) error {
 	return fmt.Errorf("line %d and line %d have the same key, %s, and different values: a key holds only one, so "+
 		"name a column with unique cells in --key, or remove one of the lines",
-		firstLine, line, displayText(string(quoted[1:len(quoted)-1])))
+		firstLine, line, displayText(string(key)))
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+	"unsafe"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/collections"
@@ -102,7 +103,29 @@ var opKinds = map[string]client.OpKind{
 }
 
 // bodyToLineWording turns an explanation of a body into one of a line.
-var bodyToLineWording = strings.NewReplacer("the body", "the line", "in line 1, column", "at column")
+var bodyToLineWording = strings.NewReplacer(
+	"the body", "the line", "in line 1, column", "at column", "send one object", "send one object on each line")
+
+// sharedLine is an api.BatchLine whose value stays in the memory of the line, which must never change.
+type sharedLine struct {
+	api.BatchLine
+	Value       sharedJSON    `json:"value"`
+	ValueBase64 *sharedString `json:"value_base64"`
+}
+
+type sharedJSON []byte
+
+func (s *sharedJSON) UnmarshalJSON(text []byte) error {
+	*s = text
+	return nil
+}
+
+type sharedString string
+
+func (s *sharedString) UnmarshalText(text []byte) error {
+	*s = sharedString(unsafe.String(unsafe.SliceData(text), len(text)))
+	return nil
+}
 
 // parseLine parses one line of r. It refuses a line that would not do what its fields or the headers ask for.
 // The operation is nil if the line only ends a listing.
@@ -111,39 +134,32 @@ func parseLine(text []byte, r *http.Request, limits *core.Limits) (*lineOp, erro
 	if text == nil {
 		return nil, kverr.Newf(kverr.ValueTooLarge, "the line has over %d bytes: a value has at most %d bytes here", maxLineBytes(limits), maxValue)
 	}
-	if !utf8.Valid(text) { // the JSON decoder would replace such bytes
+	if !utf8.Valid(text) {
 		return nil, kverr.New(kverr.BadRequest, "the line is not UTF-8: send other bytes in key_base64 and value_base64")
 	}
-	if jsontext.HasLoneSurrogate(text) { // here too
-		return nil, kverr.New(kverr.BadRequest, `the line has half of a surrogate pair, such as \ud83d alone, which is no character: send other bytes in key_base64 and value_base64`)
+	var decoded sharedLine
+	line := &decoded.BatchLine
+	if err := exchange.UnmarshalLine(text, &decoded); err != nil {
+		why := exchange.ExplainJSON(err, text, line, exampleLine)
+		return nil, kverr.New(kverr.BadRequest, bodyToLineWording.Replace(why))
 	}
-	var line api.BatchLine
-	text, restore := cutValue(text)
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&line); err != nil {
-		return nil, kverr.Newf(kverr.BadRequest, "%s", bodyToLineWording.Replace(exchange.ExplainJSON(err, text, &line, exampleLine)))
-	}
-	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return nil, kverr.New(kverr.BadRequest, "there is more after the JSON object: send one object on each line")
-	}
-	restore(&line)
-	if endsListing(&line) {
+	line.Value, line.ValueBase64 = json.RawMessage(decoded.Value), (*string)(decoded.ValueBase64)
+	if endsListing(line) {
 		return nil, nil
 	}
 	kind, known := opKinds[line.Op]
 	if !known {
 		return nil, kverr.Newf(kverr.BadRequest, "op is %q: use put, get, delete, incr, touch, delete_prefix or check", line.Op)
 	}
-	if err := checkFields(kind, &line); err != nil {
+	if err := checkFields(kind, line); err != nil {
 		return nil, err
 	}
 	op := &lineOp{kind: kind, delta: 1}
 	var err error
-	if op.key, err = lineTarget(kind, &line); err != nil {
+	if op.key, err = lineTarget(kind, line); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(op.setValue(&line), op.setTTL(&line), op.checkExpires(&line), op.setAttributes(&line, r.Header)); err != nil {
+	if err := cmp.Or(op.setValue(line), op.setTTL(line), op.checkExpires(line), op.setAttributes(line, r.Header)); err != nil {
 		return nil, err
 	}
 	if int64(len(op.value)) > collections.MaxValueBytesFor(line.ContentType, maxValue) {
@@ -152,7 +168,7 @@ func parseLine(text []byte, r *http.Request, limits *core.Limits) (*lineOp, erro
 	if line.By != nil {
 		op.delta = *line.By
 	}
-	op.setCondition(&line)
+	op.setCondition(line)
 	return op, op.checkHeaders(r)
 }
 
@@ -193,9 +209,11 @@ func (op *lineOp) setValue(line *api.BatchLine) error {
 		return kverr.New(kverr.BadRequest, `the line has no value; an empty one is "value":""`)
 	case !isPresent(line.Value):
 	case line.Value[0] == '"':
-		if err := json.Unmarshal(line.Value, (*unquoted)(&op.value)); err != nil {
+		value, err := jsontext.Unquote(line.Value)
+		if err != nil {
 			return kverr.New(kverr.BadRequest, "value is not a JSON string")
 		}
+		op.value = value
 	default:
 		op.value = line.Value
 	}

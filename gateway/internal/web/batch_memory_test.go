@@ -2,6 +2,8 @@ package web
 
 import (
 	"bytes"
+	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
 	"net/http"
 	"strings"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/internal/testkit/await"
 )
 
@@ -52,40 +55,35 @@ func TestBatchesDoNotDeadlock(t *testing.T) {
 	})
 }
 
-func TestALongLineIsParsedLikeAShortOne(t *testing.T) {
-	limits, r := core.DefaultConfig().Limits, &http.Request{}
+func TestAValueIsNotCopied(t *testing.T) {
+	limits, line := core.DefaultConfig().Limits, []byte(`{"key":"k","value":"v"}`)
+	op, err := parseLine(line, &http.Request{}, &limits)
+	require.NoError(t, err)
+	require.Same(t, &line[len(line)-3], &op.value[0])
+}
+
+// FuzzLine checks that a line is decoded as version 1 of encoding/json decodes it, unless that replaces a character.
+func FuzzLine(f *testing.F) {
 	for _, fields := range []string{
-		`"value":"plain"`, `"VALUE":"a\n\u00e9"`, `"value":{"value":[1]}`, `"value":null`, `"value":""`, `"value":"a","value":"b"`,
-		`"value_base64":"QUJD"`, `"value_base64":"QUJ\u0044"`, `"value_base64":"!"`, `"value_base64":7`, `"value":"v","other":1`,
-		`"value_base64":"QUJD","value":"ABC"`, `"value_base64":"QUJD","value":"differs"`, `"value":"v","op":"delete"`, `"value":"v"}{`,
+		`"value":"plain"`, `"VALUE":"a\n\u00e9"`, `"value":{"a":[1],"a":2}`, `"value":null`, `"value":"a","value":"b"`,
+		`"value_base64":"QUJ\u0044"`, `"value_base64":7`, `"value_base64":null`, `"valueBase64":""`, `"other":1`,
+		`"value":"v"}{`, `"value":["\ud83d"]`, `"meta":{"a":"1"},"meta":{"b":"2"}`, `"expires":"2030-01-01T0:00:00Z"`,
 	} {
-		line := `{"key":"k",` + fields + "}"
-		want, wantErr := parseLine([]byte(line), r, &limits)
-		got, err := parseLine([]byte(line+strings.Repeat(" ", longLineBytes)), r, &limits)
-		require.Equal(t, wantErr, err, line)
-		require.Equal(t, want, got, line)
+		f.Add([]byte(`{"key":"k",` + fields + "}"))
 	}
-	long := []byte(`{"key":"k","value":"` + strings.Repeat("v", longLineBytes) + `"}`)
-	op, err := parseLine(long, r, &limits)
-	require.NoError(t, err)
-	require.Same(t, &long[len(long)-3], &op.value[longLineBytes-1], "the value is not copied")
-}
-
-func TestASpanIsFoundByItsAddress(t *testing.T) {
-	text := []byte(`["a","a"]`)
-	rest, ok := jsonSpan(text[5:8:8]).cutFrom(text) // Go 1.27 limits the capacity
-	require.True(t, ok)
-	require.Equal(t, `["a",null]`, string(rest))
-	_, ok = jsonSpan(`"a"`).cutFrom(text)
-	require.False(t, ok)
-}
-
-// Package json does not promise that the text for UnmarshalText stays valid.
-func TestAnEscapedValueSurvivesTheNextLine(t *testing.T) {
-	limits, r := core.DefaultConfig().Limits, &http.Request{}
-	first, err := parseLine([]byte(`{"key":"k","value":"a\n"}`), r, &limits)
-	require.NoError(t, err)
-	_, err = parseLine([]byte(`{"key":"k","value":"b\t"}`), r, &limits)
-	require.NoError(t, err)
-	require.Equal(t, "a\n", string(first.value))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		var want api.BatchLine
+		decoder := json.NewDecoder(bytes.NewReader(text))
+		decoder.DisallowUnknownFields()
+		valid := decoder.Decode(&want) == nil && jsontext.Value(text).IsValid(jsontext.AllowDuplicateNames(true))
+		var got sharedLine
+		err := exchange.UnmarshalLine(text, &got)
+		require.Equal(t, valid, err == nil, "%q: %v", text, err)
+		if valid {
+			got.BatchLine.Value, got.BatchLine.ValueBase64 = json.RawMessage(got.Value), (*string)(got.ValueBase64)
+			require.Equal(t, want, got.BatchLine)
+		} else if len(text) > 0 {
+			require.NotEmpty(t, exchange.ExplainJSON(err, text, &want, exampleLine))
+		}
+	})
 }

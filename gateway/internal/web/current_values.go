@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
+	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -117,7 +118,7 @@ func currentValuesError(cause *kverr.Error) error {
 func checkConditions(conditions []keyCondition, states []client.OpResult) *problem.UnmetConditions {
 	unmet := &problem.UnmetConditions{}
 	unmet.AppendKey = func(to *jsonout.Text, i int) {
-		to.AppendObject(bytes.TrimSpace(encodeLine(&unmet.Keys[i])), states[i].Value.Value, appendPageString)
+		to.AppendObject(bytes.TrimSpace(encodeLine(&unmet.Keys[i])), states[i].Value.Value, jsontext.AppendWebString)
 	}
 	for i := range conditions {
 		c, state := &conditions[i], &states[i]

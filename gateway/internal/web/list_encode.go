@@ -1,8 +1,6 @@
 package web
 
 import (
-	"maps"
-	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -26,8 +24,8 @@ func viewKey(item *client.Item, values bool) api.Key {
 	if !values {
 		return k
 	}
-	k.ContentType, k.ContentEncoding = headerToUTF8(a.ContentType), headerToUTF8(a.ContentEncoding)
-	k.Meta, k.MetaBase64 = splitMeta(a.Metadata)
+	k.ContentType, k.ContentEncoding = jsontext.HeaderText(a.ContentType), jsontext.HeaderText(a.ContentEncoding)
+	k.Meta, k.MetaBase64 = jsontext.SplitMeta(a.Metadata)
 	if utf8.Valid(item.Value) {
 		text := string(item.Value)
 		k.Value = &text
@@ -49,7 +47,7 @@ func viewKeyWithPlaceholder(item client.Item, values bool) api.Key {
 
 // appendLineString appends a string as encodeLine does.
 func appendLineString(to, s []byte) []byte {
-	return jsontext.EscapeLineEnds(appendPageString(to, s), len(to))
+	return jsontext.EscapeLineEnds(jsontext.AppendWebString(to, s), len(to))
 }
 
 // appendMinimallyEscaped appends a string with only the escapes that a line needs.
@@ -78,11 +76,7 @@ func appendKey(to *jsonout.Text, item *client.Item, values bool, longest int) {
 	if values {
 		to.JSON = text
 		appendValue(to, item.Value, longest)
-		text = appendField(to.JSON, `,"content_type":`, headerToUTF8(a.ContentType))
-		text = appendField(text, `,"content_encoding":`, headerToUTF8(a.ContentEncoding))
-		plain, encoded := splitMeta(a.Metadata)
-		text = appendMeta(text, `,"meta":{`, plain)
-		text = jsontext.EscapeLineEnds(appendMeta(text, `,"meta_base64":{`, encoded), len(to.JSON))
+		text = jsontext.AppendAttributes(to.JSON, a.ContentType, a.ContentEncoding, a.Metadata)
 	}
 	if !a.Expires.IsZero() {
 		text = a.Expires.UTC().AppendFormat(append(text, `,"expires":"`...), time.RFC3339Nano)
@@ -105,53 +99,4 @@ func appendValue(to *jsonout.Text, value []byte, longest int) {
 		to.JSON = append(to.JSON, `,"value_base64":`...)
 		to.AppendString(value, nil)
 	}
-}
-
-func appendMeta(text []byte, separator string, meta map[string]string) []byte {
-	if len(meta) == 0 {
-		return text
-	}
-	for _, name := range slices.Sorted(maps.Keys(meta)) {
-		text = jsontext.AppendString(append(text, separator...), name)
-		text = jsontext.AppendString(append(text, ':'), meta[name])
-		separator = ","
-	}
-	return append(text, '}')
-}
-
-// splitMeta returns the metadata that is UTF-8, and the rest in base64url. HTTP headers carry any bytes above 0x7f, such as
-// text in ISO 8859-1, and JSON does not.
-func splitMeta(meta map[string]string) (plain, encoded map[string]string) {
-	plain = meta
-	for name, value := range meta {
-		if utf8.ValidString(value) {
-			continue
-		}
-		if encoded == nil {
-			plain, encoded = maps.Clone(meta), map[string]string{}
-		}
-		delete(plain, name)
-		encoded[name] = exchange.EncodeBase64([]byte(value))
-	}
-	return plain, encoded
-}
-
-// headerToUTF8 returns a content type or encoding as text. One that is not UTF-8 is taken for ISO 8859-1, as HTTP did.
-func headerToUTF8(field string) string {
-	if utf8.ValidString(field) {
-		return field
-	}
-	text := make([]rune, 0, len(field))
-	for i := range len(field) {
-		text = append(text, rune(field[i]))
-	}
-	return string(text)
-}
-
-// appendField appends a field unless it is empty.
-func appendField(text []byte, name, value string) []byte {
-	if value == "" {
-		return text
-	}
-	return jsontext.AppendString(append(text, name...), value)
 }

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kringdb/kring/gateway/internal/web/jsonout"
+	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -66,19 +67,20 @@ func (p *pageEncoder) add(item *client.Item, values bool) error {
 			return fmt.Errorf("encoding the answer: %w", err)
 		}
 		p.JSON = text
-		p.AppendObject(encoded, item.Value, appendPageString)
+		p.AppendObject(encoded, item.Value, jsontext.AppendWebString)
 		return nil
 	}
-	text = appendPageString(append(text, "{\n      \"key\": "...), item.Key)
+	text = jsontext.AppendWebString(append(text, "{\n      \"key\": "...), item.Key)
 	text = strconv.AppendUint(append(text, ",\n      \"version\": "...), item.Version, 10)
 	text = strconv.AppendUint(append(text, ",\n      \"bytes\": "...), item.Size, 10)
 	if values {
 		p.JSON = append(text, ",\n      \"value\": "...)
-		p.AppendString(item.Value, appendPageString)
+		p.AppendString(item.Value, jsontext.AppendWebString)
 		text = p.JSON
 	}
 	if values && a.ContentType != "" {
-		text = appendPageString(append(text, ",\n      \"content_type\": "...), headerToUTF8(a.ContentType))
+		text = append(text, ",\n      \"content_type\": "...)
+		text = jsontext.AppendWebString(text, jsontext.HeaderText(a.ContentType))
 	}
 	p.JSON = append(text, "\n    }"...)
 	return nil
@@ -87,7 +89,7 @@ func (p *pageEncoder) add(item *client.Item, values bool) error {
 func (p *pageEncoder) addFolder(name []byte) {
 	p.folderCount++
 	if utf8.Valid(name) {
-		p.prefixes = appendPageString(append(p.prefixes, ",\n    "...), name)
+		p.prefixes = jsontext.AppendWebString(append(p.prefixes, ",\n    "...), name)
 	} else {
 		p.prefixesBase64 = jsonout.Base64(append(p.prefixesBase64, ",\n    "...), name)
 	}
@@ -108,55 +110,8 @@ func (p *pageEncoder) finish() *jsonout.Text {
 	p.addArray("prefixes", p.prefixes)
 	p.addArray("prefixes_base64", p.prefixesBase64)
 	if p.nextCursor != "" {
-		p.JSON = appendPageString(append(p.JSON, ",\n  \"next\": "...), p.nextCursor)
+		p.JSON = jsontext.AppendWebString(append(p.JSON, ",\n  \"next\": "...), p.nextCursor)
 	}
 	p.JSON = append(p.JSON, "\n}\n"...)
 	return &p.Text
 }
-
-// appendPageString appends UTF-8 as a JSON string, with the escapes of encoding/json.
-func appendPageString[T string | []byte](text []byte, s T) []byte {
-	text = append(text, '"')
-	from := 0
-	for i := 0; i < len(s); i++ {
-		for ; i+8 < len(s); i += 8 { // A large page passes here twice, and few of its bytes need an escape.
-			b, plain := s[i:i+8], &needsNoEscape
-			if plain[b[0]]&plain[b[1]]&plain[b[2]]&plain[b[3]]&plain[b[4]]&plain[b[5]]&plain[b[6]]&plain[b[7]] == 0 {
-				break
-			}
-		}
-		for i+1 < len(s) && needsNoEscape[s[i]] == 1 {
-			i++
-		}
-		c := s[i]
-		if needsNoEscape[c] == 1 {
-			continue
-		}
-		escape, length := pageEscapes[c], 1
-		if c == lineSeparatorLeadByte {
-			if s[i+1] != 0x80 || s[i+2]&^1 != 0xa8 {
-				continue
-			}
-			escape, length = [...]string{`\u2028`, `\u2029`}[s[i+2]&1], 3
-		}
-		text, from = append(append(text, s[from:i]...), escape...), i+length
-	}
-	return append(append(text, s[from:]...), '"')
-}
-
-// lineSeparatorLeadByte is the first of the three bytes of U+2028 and U+2029.
-const lineSeparatorLeadByte = 0xe2
-
-// pageEscapes has what encoding/json writes for the ASCII characters that it escapes. needsNoEscape is 1 for the
-// bytes that never begin an escape.
-var needsNoEscape, pageEscapes = func() (plain [256]byte, escapes [256]string) {
-	for c := range plain {
-		if c != lineSeparatorLeadByte {
-			plain[c] = 1
-		}
-		if quoted, err := json.Marshal(string(rune(c))); c < utf8.RuneSelf && err == nil && len(quoted) > len(`"c"`) {
-			plain[c], escapes[c] = 0, string(quoted[1:len(quoted)-1])
-		}
-	}
-	return plain, escapes
-}()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/jsonout"
+	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -31,7 +32,7 @@ func FuzzPageText(f *testing.F) {
 		} {
 			for keys := range 4 {
 				item := client.Item{Key: []byte(key), Version: 7, Size: uint64(len(value)), Value: []byte(value), Attributes: a}
-				page, want := newPageEncoder(), api.Keys{Keys: []api.Key{}, Next: headerToUTF8(other)}
+				page, want := newPageEncoder(), api.Keys{Keys: []api.Key{}, Next: jsontext.HeaderText(other)}
 				page.MaxInlineBytes = keys % 2 * inlinePageBytes
 				for i := range keys {
 					require.NoError(t, page.add(&item, i != 1))

@@ -9,7 +9,6 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/jsonout"
-	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -81,7 +80,9 @@ func appendPosition(text []byte, c *client.Change, lines bool) []byte {
 	text = append(text, `{"event":"`+name+`"`...)
 	if c.Stall != nil {
 		text = strconv.AppendInt(append(text, `,"partitions":`...), int64(len(c.Stall.Partitions)), 10)
-		text = jsontext.EscapeLineEnds(appendField(text, `,"reason":`, c.Stall.Reason), len(text))
+		if c.Stall.Reason != "" {
+			text = appendMinimallyEscaped(append(text, `,"reason":`...), []byte(c.Stall.Reason))
+		}
 	}
 	if lines {
 		return append(append(append(text, `,"position":"`...), at...), "\"}\n"...)

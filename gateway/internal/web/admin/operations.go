@@ -1,12 +1,11 @@
 package admin
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"net/http"
 	"slices"
 	"sort"
@@ -90,9 +89,7 @@ type operationBody struct {
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (b *operationBody) UnmarshalJSON(text []byte) error {
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.DisallowUnknownFields()
-	return errors.Join(decoder.Decode(&b.OperationRequest), json.Unmarshal(text, &b.rawFields))
+	return cmp.Or(exchange.UnmarshalBody(text, &b.OperationRequest), json.Unmarshal(text, &b.rawFields))
 }
 
 // requiredFields are the fields without which a kind of operation would do something else than was meant.

@@ -2,7 +2,9 @@ package exchange
 
 import (
 	"bytes"
-	"encoding/json"
+	jsonv1 "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -18,8 +20,20 @@ import (
 // maxJSONDepth is the limit of encoding/json.
 const maxJSONDepth = 10000
 
-// DecodeJSON decodes one JSON object. It refuses unknown fields, because the client expects every field to have an
-// effect.
+// requestOptions refuse unknown fields, because the client expects every field to have an effect. As in version 1 of
+// encoding/json, a name may have any case, and may be repeated.
+var requestOptions = json.JoinOptions(jsonv1.DefaultOptionsV1(), json.RejectUnknownMembers(true),
+	jsonv1.ReportErrorsWithLegacySemantics(false))
+
+var lineOptions = json.JoinOptions(requestOptions, jsontext.AllowInvalidUTF8(false))
+
+// UnmarshalBody decodes one JSON object. ExplainJSON explains its errors.
+func UnmarshalBody(text []byte, into any) error { return json.Unmarshal(text, into, requestOptions) }
+
+// UnmarshalLine is UnmarshalBody for keys and values: it also refuses half of a surrogate pair.
+func UnmarshalLine(text []byte, into any) error { return json.Unmarshal(text, into, lineOptions) }
+
+// DecodeJSON decodes a body with one JSON object.
 func DecodeJSON(body []byte, into any, example string) error {
 	text, err := parse.Text(body)
 	if err != nil {
@@ -29,68 +43,79 @@ func DecodeJSON(body []byte, into any, example string) error {
 	if len(text) == 0 {
 		return kverr.Newf(kverr.BadRequest, "the body is empty: send JSON such as %s", example)
 	}
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(into); err != nil {
-		return kverr.Newf(kverr.BadRequest, "%s", ExplainJSON(err, text, into, example))
-	}
-	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return kverr.New(kverr.BadRequest, "there is more after the JSON object: send one object")
+	if err := UnmarshalBody(text, into); err != nil {
+		return kverr.New(kverr.BadRequest, ExplainJSON(err, text, into, example))
 	}
 	return nil
 }
 
 // ExplainJSON says what to change in the body, without the terms of package json.
 func ExplainJSON(err error, text []byte, into any, example string) string {
-	var syntax *json.SyntaxError
-	var wrong *json.UnmarshalTypeError
-	var date *time.ParseError
-	switch {
-	case errors.Is(err, io.ErrUnexpectedEOF):
-		return "the body ends in the middle of its JSON: send all of it, such as " + example
-	case errors.As(err, &syntax) && strings.Contains(syntax.Error(), "max depth"):
-		return fmt.Sprintf("the body has more than %d JSON lists or objects inside each other: send the value in value_base64", maxJSONDepth)
-	case errors.As(err, &syntax):
-		at := min(max(int(syntax.Offset)-1, 0), len(text)-1)
-		before := text[:at]
-		r, _ := utf8.DecodeRune(text[at:])
-		return fmt.Sprintf("the body is not valid JSON: %q is not expected in line %d, column %d; send JSON such as %s", r,
-			bytes.Count(before, []byte("\n"))+1, utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:])+1, example)
-	case errors.As(err, &wrong) && wrong.Field == "":
-		return fmt.Sprintf("the body is %s: send a JSON object such as %s", jsonKind(wrong.Value), example)
-	case errors.As(err, &wrong):
-		text := fmt.Sprintf("%s must be %s, and is %s", wrong.Field, describeType(wrong.Type), jsonKind(wrong.Value))
-		zero := reflect.Zero(wrong.Type)
-		if wrong.Value == "string" && (zero.Kind() == reflect.Bool || zero.CanInt() || zero.CanUint()) {
-			text += ": leave out the quotes"
-		}
-		return text
-	case errors.As(err, &date):
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		return explainSyntax(syntax, text, example)
+	}
+	if date, ok := errors.AsType[*time.ParseError](err); ok {
 		return fmt.Sprintf("%.100q is not %s", date.Value, timeForm)
 	}
-	if name, unknown := strings.CutPrefix(err.Error(), "json: unknown field "); unknown {
-		return fmt.Sprintf("%s is not a field of this call: send some of %s", name, strings.Join(jsonFields(reflect.TypeOf(into)), ", "))
+	wrong, ok := errors.AsType[*json.SemanticError](err)
+	switch {
+	case !ok:
+		return "the body is not what this call takes: send JSON such as " + example
+	case errors.Is(err, json.ErrUnknownName):
+		return fmt.Sprintf("%q is not a field of this call: send some of %s",
+			wrong.JSONPointer.LastToken(), strings.Join(jsonFields(reflect.TypeOf(into)), ", "))
+	case wrong.JSONPointer == "":
+		return fmt.Sprintf("the body is %s: send a JSON object such as %s", describeValue(wrong), example)
 	}
-	return "the body is not what this call takes: send JSON such as " + example
+	field := strings.ReplaceAll(string(wrong.JSONPointer[1:]), "/", ".")
+	why := fmt.Sprintf("%s must be %s, and is %s", field, describeType(wrong.GoType), describeValue(wrong))
+	zero := reflect.Zero(wrong.GoType)
+	if wrong.JSONKind == jsontext.KindString && (zero.Kind() == reflect.Bool || zero.CanInt() || zero.CanUint()) {
+		why += ": leave out the quotes"
+	}
+	return why
 }
 
-// jsonKind describes a value for which package json has a name such as "string" or "number 1.5".
-func jsonKind(value string) string {
-	kind, number, _ := strings.Cut(value, " ")
-	switch kind {
-	case "string":
+func explainSyntax(err *jsontext.SyntacticError, text []byte, example string) string {
+	at := min(int(err.ByteOffset), len(text)-1)
+	switch why := err.Err.Error(); {
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return "the body ends in the middle of its JSON: send all of it, such as " + example
+	case bytes.IndexByte(text[:min(len(text), 2)], 0) >= 0:
+		return "the body has zero bytes, as UTF-16 without a byte-order mark has: send UTF-8"
+	case strings.Contains(why, "max depth"):
+		return fmt.Sprintf("the body has more than %d JSON lists or objects inside each other: "+
+			"send the value in value_base64", maxJSONDepth)
+	case strings.Contains(why, "surrogate pair"):
+		return `the body has half of a surrogate pair, such as \ud83d alone, which is no character: ` +
+			"send other bytes in key_base64 and value_base64"
+	case strings.Contains(why, "after top-level value"):
+		return "there is more after the JSON object: send one object"
+	}
+	before := text[:at]
+	line, column := bytes.Count(before, []byte("\n")), utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:])
+	r, _ := utf8.DecodeRune(text[at:])
+	return fmt.Sprintf("the body is not valid JSON: %q is not expected in line %d, column %d; send JSON such as %s",
+		r, line+1, column+1, example)
+}
+
+// describeValue describes the value that a field has refused.
+func describeValue(err *json.SemanticError) string {
+	switch err.JSONKind {
+	case jsontext.KindString:
 		return "text"
-	case "bool":
+	case jsontext.KindTrue, jsontext.KindFalse:
 		return "true or false"
-	case "number":
-		if number == "" {
+	case jsontext.KindNumber:
+		if len(err.JSONValue) == 0 {
 			return "a number"
 		}
-		return "the number " + number
-	case "array":
+		return "the number " + string(err.JSONValue)
+	case jsontext.KindBeginArray:
 		return "a list"
+	default:
+		return "an object"
 	}
-	return "an object"
 }
 
 const timeForm = `a time in double quotes, such as "2030-01-01T00:00:00Z" (RFC 3339)`
