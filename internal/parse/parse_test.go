@@ -138,13 +138,11 @@ func TestList(t *testing.T) {
 func TestText(t *testing.T) {
 	const want = "zone: Köln\n"
 	for name, encoding := range map[string]unicode.Endianness{"little": unicode.LittleEndian, "big": unicode.BigEndian} {
-		for _, mark := range []unicode.BOMPolicy{unicode.UseBOM, unicode.IgnoreBOM} {
-			b, err := unicode.UTF16(encoding, mark).NewEncoder().Bytes([]byte(want))
-			require.NoError(t, err)
-			got, err := Text(b)
-			require.NoError(t, err)
-			require.Equal(t, want, string(got), name)
-		}
+		b, err := unicode.UTF16(encoding, unicode.UseBOM).NewEncoder().Bytes([]byte(want))
+		require.NoError(t, err)
+		got, err := Text(b)
+		require.NoError(t, err)
+		require.Equal(t, want, string(got), name)
 	}
 	for _, text := range []string{want, "\ufeff" + want} {
 		got, err := Text([]byte(text))

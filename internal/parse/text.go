@@ -1,27 +1,21 @@
 package parse
 
 import (
-	"bufio"
 	"bytes"
 	"fmt"
-	"io"
 	"strings"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
 
-// Text decodes a text file or the output of a shell: UTF-8 with or without a byte-order mark, or UTF-16.
+// Text decodes a text file or the output of a shell: UTF-8, or after a byte-order mark UTF-16.
 func Text(b []byte) ([]byte, error) {
-	text := b
-	if decoder, mark := decoderOf(b); decoder != nil && (mark > 0 || len(b)%2 == 0) {
-		var err error
-		if text, _, err = transform.Bytes(decoder, b[mark:]); err != nil {
-			return nil, err
-		}
-	} else if decoder == nil {
-		text = b[mark:]
+	text, _, err := transform.Bytes(Decoder(transform.Nop), b)
+	if err != nil {
+		return nil, err
 	}
 	for i, line := range bytes.Split(text, []byte("\n")) {
 		if !utf8.Valid(line) {
@@ -34,64 +28,22 @@ func Text(b []byte) ([]byte, error) {
 	return text, nil
 }
 
-// decoderOf returns the decoder for a text that begins with start, or nil for UTF-8, and the length of its byte-order
-// mark. Without a mark, UTF-16 is recognized by its first character, because these files begin with ASCII.
-func decoderOf(start []byte) (decoder transform.Transformer, mark int) {
-	switch {
-	case bytes.HasPrefix(start, []byte("\xef\xbb\xbf")):
-		return nil, 3
-	case bytes.HasPrefix(start, []byte("\xff\xfe")):
-		return UTF16(false), 2
-	case bytes.HasPrefix(start, []byte("\xfe\xff")):
-		return UTF16(true), 2
-	case len(start) >= 2 && start[0] != 0 && start[1] == 0:
-		return UTF16(false), 0
-	case len(start) >= 2 && start[0] == 0 && start[1] != 0:
-		return UTF16(true), 0
+// Decoder decodes the encoding that a byte-order mark names, and otherwise uses fallback. What it cannot decode
+// becomes bytes that are not UTF-8, so that a later check refuses the line.
+func Decoder(fallback transform.Transformer) transform.Transformer {
+	return strictDecoder{unicode.BOMOverride(fallback)}
+}
+
+// strictDecoder spoils the replacement characters of a decoder, which would pass for text.
+type strictDecoder struct{ transform.Transformer }
+
+// Transform implements transform.Transformer.
+func (d strictDecoder) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {
+	written, read, err = d.Transformer.Transform(dst, src, atEOF)
+	if text := dst[:written]; !bytes.HasSuffix(src[:read], text) { // UTF-8 passes unchanged, and may have them
+		copy(text, bytes.ReplaceAll(text, []byte("\ufffd"), []byte("\xff\xff\xff")))
 	}
-	return nil, 0
-}
-
-// Encoding names the encoding that Text and Reader find for a text that begins with start.
-func Encoding(start []byte) string {
-	if decoder, _ := decoderOf(start); decoder != nil {
-		return "UTF-16"
-	}
-	return "UTF-8"
-}
-
-// HasBOM reports whether start begins with a byte-order mark.
-func HasBOM(start []byte) bool {
-	_, mark := decoderOf(start)
-	return mark > 0
-}
-
-// Reader decodes a stream as Text decodes a file, but it leaves bytes that are not UTF-8 as they are.
-func Reader(r io.Reader) io.Reader {
-	return &textReader{from: bufio.NewReader(r)}
-}
-
-type textReader struct {
-	from *bufio.Reader
-	text io.Reader // set by the first Read
-}
-
-func (t *textReader) Read(p []byte) (int, error) {
-	if t.text == nil {
-		start, _ := t.from.Peek(2) // the next read returns the error
-		if len(start) == 2 && start[0] == 0xef {
-			start, _ = t.from.Peek(3)
-		}
-		decoder, mark := decoderOf(start)
-		if _, err := t.from.Discard(mark); err != nil {
-			return 0, err
-		}
-		t.text = t.from
-		if decoder != nil {
-			t.text = transform.NewReader(t.from, decoder)
-		}
-	}
-	return t.text.Read(p)
+	return written, read, err
 }
 
 // YAML is Text for a YAML file. It replaces tabs in the indentation with spaces, because YAML does not allow tabs

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"unicode"
 
 	"github.com/kringdb/kring/cmd/internal/output"
 )
@@ -145,21 +146,22 @@ func formatOf(from *bufio.Reader, first []byte, o *Options) (string, error) {
 }
 
 // peekStart returns what has arrived of the text from its first visible character on, and whether carriage returns alone end
-// its lines, as on old Macs. It waits for that character only, because the rest of a pipe may arrive much later.
+// its lines, as on old Macs. It waits for that line only, because the rest of a pipe may arrive much later.
 func peekStart(from *bufio.Reader) (first []byte, crEndsRow bool, err error) {
-	for least, ended := 1, false; least <= bufferBytes; least++ {
-		if _, err = from.Peek(least); errors.Is(err, io.EOF) {
-			ended = true
-		} else if err != nil {
+	for {
+		if _, err = from.Peek(from.Buffered() + 1); err != nil && !errors.Is(err, io.EOF) {
 			return nil, false, err
 		}
 		start, _ := from.Peek(from.Buffered()) // never fails
-		if first = bytes.TrimSpace(start); len(first) > 0 || ended {
-			return first, hasCRLineEnds(start), nil
+		first, crEndsRow = bytes.TrimLeftFunc(start, unicode.IsSpace), hasCRLineEnds(start)
+		hasLine := len(first) > 0 && (crEndsRow || len(start) == bufferBytes || bytes.IndexByte(first, '\n') >= 0)
+		if hasLine || err != nil {
+			return bytes.TrimSpace(first), crEndsRow, nil
 		}
-		least = len(start)
+		if len(start) == bufferBytes {
+			return nil, false, fmt.Errorf("the file begins with %d bytes of white space: remove them", bufferBytes)
+		}
 	}
-	return nil, false, fmt.Errorf("the file begins with %d bytes of white space: remove them", bufferBytes)
 }
 
 // hasCRLineEnds reports whether carriage returns alone end the lines of a text. Its cells may have other line ends.

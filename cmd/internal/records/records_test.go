@@ -73,7 +73,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		"plain":            {table, nil},
 		"byte-order mark":  {"\ufeff" + table, nil},
 		"UTF-16":           {marked, nil},
-		"UTF-16, unmarked": {plain, nil},
+		"UTF-16, unmarked": {plain, func(o *Options) { o.Encoding = "utf-16be" }},
 		"windows-1252":     {western, func(o *Options) { o.Encoding = "windows-1252" }},
 		"semicolons":       {"key;value\nstraße;a, b\nk2;\"two\nlines\"", nil},
 		"tabs":             {"Key\tValue\nstraße\ta, b\nk2\t\"two\nlines\"", nil},
@@ -250,10 +250,14 @@ func TestEncodings(t *testing.T) {
 	in := func(name string) func(*Options) { return func(o *Options) { o.Encoding = name } }
 	require.Equal(t, "a=ü€", read1(t, "key,value\na,\xfc\x80\n", in("windows-1252")))
 	require.Equal(t, "a=ü", read1(t, "key,value\na,ü\n", in("utf-8")))
+	require.Equal(t, "a=ü\ufffd", read1(t, "\ufeffkey,value\na,ü\ufffd\n", in("windows-1252")))
+	long := strings.Repeat("v", 10_000) // more than the decoder passes on at a time
+	require.Equal(t, "a="+long, read1(t, `{"key":"a","value":"`+long+"\"}\r"+`{"complete":true,"keys":1}`, nil))
 	for _, test := range []struct{ encoding, file, why string }{
 		{"windows-1252", "key,value\na,1\nb,\x81\n", "line 3 has bytes that are not windows-1252"},
 		{"shift_jis", "key,value\na,\x82\n", "line 2 has bytes that are not shift_jis"},
 		{"utf-8", "key,value\na,\xfc\n", "line 2 has bytes that are not utf-8"},
+		{"", "k\x00e\x00y\x00", "UTF-16 without a byte-order mark"},
 		{"utf-16le", "k\x00", "no column"},
 		{"windows-1252", "key,value\na,ü\n", "the file is UTF-8"},
 		{"", "\xff\xfek\x00,\x00v\x00\n\x00a\x00,\x00\x3d\xd8\n\x00", "line 2 is not UTF-8"},

@@ -3,10 +3,12 @@ package web
 import (
 	"bytes"
 	"context"
-	"io"
 	"net/http"
 	"slices"
 	"time"
+	"unicode/utf8"
+
+	"golang.org/x/text/transform"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
@@ -100,8 +102,8 @@ func (srv *Server) atomicBodyLimit() (limit int64, tooLarge error) {
 // deletes of listed keys. The sender must be allowed to run all of them.
 func (srv *Server) parseTransaction(r *http.Request, body []byte) (lines []uint64, ops []client.Op, listed []int, err error) {
 	caller := srv.core.Caller(exchange.TokenOf(r))
-	if parse.HasBOM(body) || parse.Encoding(body) != "UTF-8" {
-		if body, err = io.ReadAll(parse.Reader(bytes.NewReader(body))); err != nil {
+	if !utf8.Valid(body) || bytes.HasPrefix(body, []byte("\ufeff")) { // any other body needs no copy
+		if body, _, err = transform.Bytes(parse.Decoder(transform.Nop), body); err != nil {
 			return nil, nil, nil, err
 		}
 	}

@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 	"unsafe"
 
+	"golang.org/x/text/transform"
+
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
@@ -39,7 +41,8 @@ type lineReader struct {
 }
 
 func newLineReader(r io.Reader, longest int) *lineReader {
-	return &lineReader{reader: bufio.NewReaderSize(parse.Reader(r), 64<<10), maxBytes: longest}
+	text := transform.NewReader(bufio.NewReaderSize(r, 32<<10), parse.Decoder(transform.Nop)) // it reads only 4 KiB
+	return &lineReader{reader: bufio.NewReaderSize(text, 32<<10), maxBytes: longest}
 }
 
 // next returns the next line in memory of its own. It returns nil for a line that is too long, and nothing for a line that
