@@ -191,18 +191,19 @@ func (s *scan) collect() (out Scanned, err error) {
 	out.Keys = make([]ScannedKey, 0, min(read, s.Keys))
 	var large []largeValue
 	size := 0
-	for err == nil && len(s.heap) > 0 && len(out.Keys) < s.Keys && (size < s.Bytes || len(out.Keys) == 0) {
-		src := s.heap[0].src
-		k := &src.keys[src.pos]
+	for err == nil && !s.heap.isEmpty() && len(out.Keys) < s.Keys && (size < s.Bytes || len(out.Keys) == 0) {
+		src, at := s.heap.first(), len(out.Keys)
+		out.Keys = slices.Grow(out.Keys, 1)[:at+1]
+		k := &out.Keys[at]
+		src.head().expand(k)
 		before := size
 		size += k.Bytes()
 		if s.Values && knob.Exceeds("scan.large-value", k.Size, maxEagerValueBytes) {
 			size += k.Size
 			if s.MaxValue == 0 || k.Size <= s.MaxValue {
-				large = append(large, largeValue{src, len(out.Keys), before})
+				large = append(large, largeValue{src, at, before})
 			}
 		}
-		out.Keys = append(out.Keys, *k)
 		refills := src.pos == len(src.keys)-1 && !src.exhausted // only that reads the disk
 		if name := s.folderRule().Of(k.Key); name != nil {
 			err = s.advancePastFolder(name)
@@ -213,7 +214,7 @@ func (s *scan) collect() (out Scanned, err error) {
 			break
 		}
 	}
-	out.More = len(s.heap) > 0
+	out.More = !s.heap.isEmpty()
 	if err == nil && s.store.device.Cold() { // a listing that may not be costly ends before it reads all values at once
 		err = s.pacer.charge(size / bytesPerCostUnit)
 	}

@@ -87,7 +87,7 @@ func (s *scan) skipFolder(src *scanSource, name []byte) {
 
 // advancePastFolder removes a folder from all sources. It must be the folder of the first key.
 func (s *scan) advancePastFolder(name []byte) (err error) {
-	for err == nil && len(s.heap) > 0 && bytes.HasPrefix(s.heap[0].key, name) {
+	for err == nil && !s.heap.isEmpty() && bytes.HasPrefix(s.heap.first().head().key(), name) {
 		err = s.advance()
 	}
 	return err

@@ -62,8 +62,9 @@ func (i *indexer) fillIndex(ctx context.Context) error {
 		s := &scan{ScanRange: ScanRange{Reverse: l.Reverse, Keys: keys}, store: d, pacer: effort}
 		return s.run(func() rangeindex.Listing { return l }, func() error {
 			_, err := s.initHeap()
-			for err == nil && len(s.heap) > 0 {
-				if head := s.heap[0]; !visit(head.src.partition, unsafe.String(unsafe.SliceData(head.key), len(head.key))) {
+			for err == nil && !s.heap.isEmpty() {
+				src := s.heap.first()
+				if key := src.head().key(); !visit(src.partition, unsafe.String(unsafe.SliceData(key), len(key))) {
 					break
 				}
 				err = s.advance()

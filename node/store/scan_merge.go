@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/kringdb/kring/internal/knob"
+	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/gaps"
 	"github.com/kringdb/kring/node/store/internal/keyspan"
@@ -37,9 +38,9 @@ type scan struct {
 	sources        []scanSource
 	limits         phaseLimits
 
-	keysPerFill, bytesPerFill int        // keys and bytes that are read of a partition at a time
-	heap                      []scanHead // a heap of the partitions that have a key left, ordered by that key
-	fillBuf                   []ScannedKey
+	keysPerFill, bytesPerFill int // keys and bytes that are read of a partition at a time
+	heap                      scanHeap
+	fillBuf                   []bufferedKey
 	arena                     []byte
 	folderScan                folderScan
 
@@ -55,17 +56,39 @@ type scanSource struct {
 	unread             keyspan.Span   // the part of the range in Pebble that is not read yet
 	staged             []stagedRecord // records of the whole range, in the order of the scan
 	nextStaged         int            // index of the first unread record in staged
-	keys               []ScannedKey
+	keys               []bufferedKey
 	pos                int // index in keys
 	expectedValueBytes int // bytes of values that the next fill is likely to need; 0: any number
 	exhausted          bool
 }
 
-// scanHead is a source in the heap. It repeats the next key, so that a comparison need not read the source.
-type scanHead struct {
-	key []byte
-	src *scanSource
+// bufferedKey is a ScannedKey that waits for the merge. It has half the size, so that the keys of all sources are more
+// likely to stay in the processor's cache.
+type bufferedKey struct {
+	data                []byte // the key, and then the value if hasValue
+	version, hybridTime uint64
+	epoch               ring.Epoch
+	attributes          *entry.Attributes // nil: none
+	keyBytes, size      int32
+	hasValue            bool
 }
+
+func (b *bufferedKey) key() []byte { return b.data[:b.keyBytes:b.keyBytes] }
+
+// expand sets the fields of a zero ScannedKey.
+func (b *bufferedKey) expand(k *ScannedKey) {
+	k.Key, k.Size = b.key(), int(b.size)
+	k.Version, k.Epoch, k.HybridTime = b.version, b.epoch, b.hybridTime
+	if b.hasValue {
+		k.Value.Value = b.data[b.keyBytes:]
+	}
+	if b.attributes != nil {
+		k.Attributes = *b.attributes
+	}
+}
+
+// head returns the next key of the source.
+func (src *scanSource) head() *bufferedKey { return &src.keys[src.pos] }
 
 // unsafeBytes returns the bytes of s, which must not be modified.
 func unsafeBytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
@@ -102,48 +125,23 @@ func (s *scan) initHeap() (read int, err error) {
 	if err := s.fillSources(); err != nil {
 		return 0, err
 	}
-	s.heap = make([]scanHead, 0, len(s.sources))
 	for i := range s.sources {
-		src := &s.sources[i]
-		if len(src.keys) > 0 {
-			s.heap, read = append(s.heap, scanHead{src.keys[0].Key, src}), read+len(src.keys)
-		}
+		read += len(s.sources[i].keys)
 	}
-	for i := len(s.heap) / 2; i >= 0; i-- {
-		s.siftDown(i)
-	}
+	s.heap.init(s.sources, s.Reverse)
 	return read, nil
-}
-
-// siftDown restores the order of the heap below i.
-func (s *scan) siftDown(i int) {
-	h := s.heap
-	for child := 2*i + 1; child < len(h); i, child = child, 2*child+1 {
-		if child+1 < len(h) && s.compare(h[child+1].key, h[child].key) < 0 {
-			child++
-		}
-		if s.compare(h[child].key, h[i].key) >= 0 {
-			return
-		}
-		h[i], h[child] = h[child], h[i]
-	}
 }
 
 // advance removes the first key of the first source, and restores the order of the heap.
 func (s *scan) advance() error {
-	src := s.heap[0].src
+	src := s.heap.first()
 	src.pos++
 	if src.pos == len(src.keys) && !src.exhausted {
 		if err := s.fillSource(src); err != nil {
 			return err
 		}
 	}
-	if last := len(s.heap) - 1; src.pos == len(src.keys) {
-		s.heap[0], s.heap = s.heap[last], s.heap[:last]
-	} else {
-		s.heap[0].key = src.keys[src.pos].Key
-	}
-	s.siftDown(0)
+	s.heap.fixFirst()
 	return s.pacer.charge(keyCost)
 }
 
@@ -153,11 +151,11 @@ func (s *scan) fillSource(src *scanSource) error {
 	size, full, folder := 0, false, folderCursor{folderScan: &s.folderScan}
 	values, usedUpSlice := 0, false
 	var sliceEnd time.Time
-	add := func(k *ScannedKey) {
-		s.fillBuf, size = append(s.fillBuf, *k), size+k.Bytes()+entryOverhead
+	add := func(k *bufferedKey, attributeBytes int) {
+		s.fillBuf, size = append(s.fillBuf, *k), size+len(k.data)+attributeBytes+entryOverhead
 		full = len(s.fillBuf)+folder.skippedFolders >= s.keysPerFill || knob.Reached("scan.partition-bytes", size, s.bytesPerFill) ||
 			0 < src.expectedValueBytes && src.expectedValueBytes <= values || usedUpSlice || s.hasReadEnough(0)
-		values += k.Size + k.Attributes.EncodedBytes()
+		values += int(k.size) + attributeBytes
 	}
 	visit := func(dataKey, record []byte) (bool, error) {
 		key := dataKey[dataKeyPrefixBytes:]
@@ -166,7 +164,7 @@ func (s *scan) fillSource(src *scanSource) error {
 		}
 		if name := s.folderRule().Of(key); name != nil {
 			if folder.enterFolder(s, name) {
-				add(&ScannedKey{Key: s.clone(key)})
+				add(&bufferedKey{data: s.clone(key), keyBytes: int32(len(key))}, 0)
 			}
 			return !full && folder.stepsBeforeSeek > 0, nil
 		}
@@ -174,17 +172,14 @@ func (s *scan) fillSource(src *scanSource) error {
 		if err := s.decode(dataKey, record, &f); err != nil {
 			return false, err
 		}
-		k := ScannedKey{Key: s.clone(key), Value: f.Value, Size: f.valueLen}
-		k.Value.Value = nil
-		if !s.Values {
-			k.Attributes.Metadata = nil
-		} else if !knob.Exceeds("scan.large-value", k.Size, maxEagerValueBytes) {
-			if err := s.loadValue(&f, &k); err != nil {
-				return false, err
-			}
+		var k bufferedKey
+		if err := s.buffer(key, &f, &k); err != nil {
+			return false, err
+		}
+		if k.hasValue {
 			usedUpSlice = f.ptr.separated() && s.chargeValueRead(&sliceEnd)
 		}
-		add(&k)
+		add(&k, f.Attributes.EncodedBytes())
 		return !full, nil
 	}
 	err := s.forEachKey(src, visit)
@@ -211,15 +206,32 @@ func (s *scan) decode(dataKey, record []byte, f *decodedRecord) (err error) {
 	return f.decode(dataKey, record)
 }
 
-// loadValue gives k the value of f.
-func (s *scan) loadValue(f *decodedRecord, k *ScannedKey) (err error) {
-	if !f.ptr.separated() {
-		k.Value.Value = s.clone(f.Value.Value)
+// buffer copies into k what the scan needs of a key and its record.
+func (s *scan) buffer(key []byte, f *decodedRecord, k *bufferedKey) (err error) {
+	k.version, k.epoch, k.hybridTime = f.Version, f.Epoch, f.HybridTime
+	k.keyBytes, k.size = int32(len(key)), int32(f.valueLen)
+	if !s.Values {
+		f.Attributes.Metadata = nil
+	}
+	if f.Attributes.EncodedBytes() > 0 {
+		k.attributes = new(f.Attributes)
+	}
+	k.hasValue = s.Values && !knob.Exceeds("scan.large-value", f.valueLen, maxEagerValueBytes)
+	if !k.hasValue {
+		k.data = s.clone(key)
 		return nil
 	}
-	s.pacer.costSincePause += seekCost + f.valueLen/bytesPerCostUnit
-	k.Value.Value, err = s.store.valueFiles.appendValue(nil, f.ptr)
+	k.data, err = s.appendValue(append(s.alloc(len(key)+f.valueLen), key...), f)
 	return err
+}
+
+// appendValue appends the value of f.
+func (s *scan) appendValue(to []byte, f *decodedRecord) ([]byte, error) {
+	if !f.ptr.separated() {
+		return append(to, f.Value.Value...), nil
+	}
+	s.pacer.costSincePause += seekCost + f.valueLen/bytesPerCostUnit
+	return s.store.valueFiles.appendValue(to, f.ptr)
 }
 
 var errKeyVanished = errors.New("store: a key has vanished from the state that a listing reads")
@@ -231,12 +243,13 @@ func (s *scan) loadLargeValue(src *scanSource, k *ScannedKey) error {
 	if i, ok := slices.BinarySearchFunc(src.staged, k.Key, func(r stagedRecord, key []byte) int { return s.compare(unsafeBytes(r.key), key) }); ok {
 		one.staged = src.staged[i : i+1]
 	}
-	err := s.forEachKey(&one, func(dataKey, record []byte) (bool, error) {
+	err := s.forEachKey(&one, func(dataKey, record []byte) (_ bool, err error) {
 		var f decodedRecord
 		if err := s.decode(dataKey, record, &f); err != nil {
 			return false, err
 		}
-		return false, s.loadValue(&f, k)
+		k.Value.Value, err = s.appendValue(nil, &f)
+		return false, err
 	})
 	if err == nil && k.Value.Value == nil {
 		return errKeyVanished
