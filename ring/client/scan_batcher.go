@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	maxListingsPerGroup = 32
+	maxListingsPerGroup = 64
 	maxScanGroupDelay   = 20 * time.Millisecond // wait for the answers to the group before
 )
 
