@@ -8,6 +8,7 @@ import (
 	"encoding/json/jsontext"
 	"maps"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/charmap"
@@ -15,20 +16,52 @@ import (
 
 // AppendString appends text, which must be UTF-8, as a JSON string. It escapes only what JSON requires.
 func AppendString[T string | []byte](to []byte, text T) []byte {
+	if isPlain(text) {
+		return append(append(append(to, '"'), text...), '"')
+	}
 	to, _ = jsontext.AppendQuote(to, text) // only text that is not UTF-8 fails
 	return to
 }
 
 // AppendWebString is AppendString with the further escapes of json.Marshal: < > & U+2028 and U+2029.
 func AppendWebString[T string | []byte](to []byte, text T) []byte {
+	if isPlain(text) {
+		return append(append(append(to, '"'), text...), '"')
+	}
 	begin := len(to)
-	to = AppendString(to, text)
+	to, _ = jsontext.AppendQuote(to, text)
 	has := func(c byte) bool { return bytes.IndexByte(to[begin:], c) >= 0 }
 	if has('<') || has('>') || has('&') || has("\u2028"[0]) {
 		to, _ = jsontext.AppendFormat(to[:begin], to[begin:], webEscapes...) // the string is valid
 	}
 	return to
 }
+
+// isPlain reports whether text is ASCII that no form escapes, as most keys are. It is several times as fast as quoting.
+func isPlain[T string | []byte](text T) bool {
+	for ; len(text) >= 8; text = text[8:] {
+		if special[text[0]]|special[text[1]]|special[text[2]]|special[text[3]]|
+			special[text[4]]|special[text[5]]|special[text[6]]|special[text[7]] != 0 {
+			return false
+		}
+	}
+	for i := range len(text) {
+		if special[text[i]] != 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// special is 0 for the bytes of a plain text.
+var special = func() (table [256]byte) {
+	for c := range table {
+		if c < ' ' || c >= utf8.RuneSelf || strings.ContainsRune(`"\<>&`, rune(c)) {
+			table[c] = 1
+		}
+	}
+	return table
+}()
 
 var webEscapes = []jsontext.Options{jsontext.EscapeForHTML(true), jsontext.EscapeForJS(true)}
 
