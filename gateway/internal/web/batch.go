@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	maxBatchLinesInFlight = 256                  // operations of one request that are in progress
+	maxBatchLinesInFlight = 1024                 // operations of one request in progress, as in Client.Batch
 	maxBatchBytesInFlight = 4 << 20              // what they hold, unless the gateway has little memory
 	lineOverheadBytes     = core.SmallValueBytes // the goroutine of a line in progress, and later its small answer
 	maxLineNumberDigits   = 20                   // length of a line number in an idempotency key
@@ -354,6 +354,7 @@ func (b *batch) runWrite(ctx context.Context, number uint64, op *lineOp) batchAn
 
 // runGet reads ahead if the gateway can spare the memory, and otherwise once first is closed.
 func (b *batch) runGet(ctx context.Context, number uint64, op *lineOp, first <-chan struct{}) batchAnswer {
+	growStack(-1)
 	read := func(ctx context.Context) (batchAnswer, int, error) {
 		a := b.admitAndRun(ctx, number, op)
 		return a, core.ChargedBytes(len(a.value)), nil
@@ -378,6 +379,20 @@ func (b *batch) runGet(ctx context.Context, number uint64, op *lineOp, first <-c
 	}
 	answer.charge = memory
 	return answer
+}
+
+// growStack gives the new goroutine of a line the 16 KiB of stack that a read needs. Go would otherwise copy the stack
+// deep within the client, at a quarter of the gateway's cost for the line. The index is always negative: it only keeps
+// the compiler from dropping the frame.
+//
+//go:noinline
+func growStack(index int) byte {
+	if index < 0 {
+		return 0
+	}
+	var frame [8 << 10]byte
+	frame[0] = 1
+	return frame[index]
 }
 
 // admitAndRun waits for the turn of a line, and runs it.
