@@ -162,7 +162,8 @@ func parseLine(text []byte, r *http.Request, limits *core.Limits) (*lineOp, erro
 	if op.key, err = lineTarget(kind, line); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(op.setValue(line), op.setTTL(line), op.checkExpires(line), op.setAttributes(line, r.Header)); err != nil {
+	err = cmp.Or(op.setValue(line), op.setTTL(line), op.checkExpires(line), op.setAttributes(line, r.Header))
+	if err != nil {
 		return nil, err
 	}
 	if int64(len(op.value)) > collections.MaxValueBytesFor(line.ContentType, maxValue) {
