@@ -149,13 +149,15 @@ func formatOf(from *bufio.Reader, first []byte, o *Options) (string, error) {
 // its lines, as on old Macs. It waits for that line only, because the rest of a pipe may arrive much later.
 func peekStart(from *bufio.Reader) (first []byte, crEndsRow bool, err error) {
 	for {
-		if _, err = from.Peek(from.Buffered() + 1); err != nil && !errors.Is(err, io.EOF) {
+		_, err = from.Peek(from.Buffered() + 1)
+		ended := errors.Is(err, io.EOF)
+		if err != nil && !ended {
 			return nil, false, err
 		}
 		start, _ := from.Peek(from.Buffered()) // never fails
 		first, crEndsRow = bytes.TrimLeftFunc(start, unicode.IsSpace), hasCRLineEnds(start)
 		hasLine := len(first) > 0 && (crEndsRow || len(start) == bufferBytes || bytes.IndexByte(first, '\n') >= 0)
-		if hasLine || err != nil {
+		if hasLine || ended {
 			return bytes.TrimSpace(first), crEndsRow, nil
 		}
 		if len(start) == bufferBytes {
