@@ -61,8 +61,7 @@ type keyMutation struct {
 	isDelete        bool
 }
 
-// bulkTarget is a Target that reads and changes many keys in one request. Servers of older releases refuse these
-// requests.
+// bulkTarget is a Target that reads and changes many keys in one request.
 type bulkTarget interface {
 	// listPage lists the first keys from start on and below end. more is false if no key follows them.
 	listPage(ctx context.Context, start, end []byte, values bool) (keys []storedKey, more bool, err error)

@@ -22,7 +22,7 @@ func (t *redisTarget) info(ctx context.Context, p *connPool) (map[string]string,
 	return fields, err
 }
 
-// probeInfo is the probe of Redis's port. Gateways of older releases and other servers are ready whenever they answer.
+// probeInfo is the probe of Redis's port. Other servers than Kring are ready whenever they answer.
 func (t *redisTarget) probeInfo(ctx context.Context, p *connPool) readiness {
 	switch fields, err := t.info(ctx, p); {
 	case err != nil, fields["kring_state"] == "not_ready":

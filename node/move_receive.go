@@ -224,11 +224,7 @@ func (r *snapshotReceiver) receive(ctx context.Context, in *incomingSnapshot) {
 	} else {
 		fail := r.retries[request.Partition]
 		pause := min(moveRetryMin<<min(fail.failures, 10), moveRetryMax)
-		if kverr.CodeOf(err) == kverr.Busy {
-			pause = 0 // a primary of an older release limits its snapshots; meanwhile, others can be received
-		} else {
-			fail.failures++
-		}
+		fail.failures++
 		fail.notBefore = time.Now().Add(max(pause, kverr.As(err).RetryAfter))
 		r.retries[request.Partition] = fail
 	}

@@ -15,8 +15,8 @@ import (
 // loadShedder refuses the writes that the node could not answer in time.
 //
 // Each client limits its own requests, and lets the others wait where they cost the node nothing. But the limits of many
-// clients add up, and clients of older releases have none. Reads from memory need no such check: the node answers them at
-// once, so their queue is in their own stream. diskReads refuses the others.
+// clients add up. Reads from memory need no such check: the node answers them at once, so their queue is in their
+// own stream. diskReads refuses the others.
 type loadShedder struct {
 	backlog       admission.Backlog
 	refusedCount  atomic.Uint64

@@ -49,7 +49,7 @@ func (r *REST) rewrite(ctx context.Context, keys []string, old []Answer) ([]conf
 func (w *transferWorkload) checkConflictValues(ctx context.Context, store conflictReporter, old []Answer) {
 	met, err := store.rewrite(ctx, w.keys, old)
 	if err != nil {
-		return // a fault, or an older gateway
+		return // a fault
 	}
 	w.totalBalanceCheck.addChecked(1)
 	if len(met) != len(old) {

@@ -224,9 +224,6 @@ func Open(name string) (*Scenario, error) {
 
 // Text returns the text of the built-in scenario with that name, or otherwise of the file.
 func Text(name string) ([]byte, error) {
-	if name == "master-away" { // its name in earlier releases
-		name = "no-coordinators"
-	}
 	if slices.Contains(Names(), name) {
 		return builtinScenarios.ReadFile(name + fileExtension)
 	}

@@ -63,9 +63,3 @@ func TestParseSaysWhatIsWrong(t *testing.T) {
 	_, err := Open("/does/not/exist")
 	assert.ErrorContains(t, err, "failover")
 }
-
-func TestReleasedNameOpens(t *testing.T) {
-	s, err := Open("master-away")
-	require.NoError(t, err)
-	assert.Equal(t, "no-coordinators", s.Name)
-}

@@ -12,7 +12,6 @@ import (
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/lab"
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
@@ -69,11 +68,6 @@ func openComparedCluster(ctx context.Context, s experiment.Setup) (running *expe
 			err = errors.Join(err, c.Close())
 		}
 	}()
-	if s.System == experiment.BaselineServers {
-		if err := raiseClusterLevel(ctx, c.Topology()); err != nil {
-			return nil, fmt.Errorf("raise the cluster level of the baseline: %w", err)
-		}
-	}
 	running = &experiment.Running{Close: c.Close, Info: experiment.Info{
 		Title: "Kring", Version: version, Servers: "3 nodes and 1 coordinator, with a gateway",
 		Guarantee: experiment.Guarantee{
@@ -91,20 +85,6 @@ func openComparedCluster(ctx context.Context, s experiment.Setup) (running *expe
 	running.Processes = lab.RunningMembers(c)
 	running.Kill = func() error { return c.Kill(c.Topology().FirstWithRole(local.Node).ID) }
 	return running, err
-}
-
-// raiseClusterLevel enables all features of a cluster. Clusters of 0.3.0 and before start at level 0, which has no
-// transactions.
-func raiseClusterLevel(ctx context.Context, t *local.Topology) error {
-	gateway, err := rest.New([]string{t.FirstWithRole(local.Gateway).Endpoint()})
-	if err != nil {
-		return err
-	}
-	defer gateway.Close()
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	_, err = gateway.RaiseLevel(ctx, 0)
-	return err
 }
 
 // stopGatewayAndOpenClient opens the Go client. Before that, it stops the gateway, which only had to report the

@@ -58,7 +58,8 @@ type fault struct {
 	errno      syscall.Errno
 }
 
-var legacyNames = map[string]fault{
+// commonFaults have names of their own.
+var commonFaults = map[string]fault{
 	"sync-error":  {[]string{"sync"}, syscall.EIO},
 	"write-error": {[]string{"write"}, syscall.EIO},
 	"no-space":    {[]string{"write", "create"}, syscall.ENOSPC},
@@ -81,7 +82,7 @@ func Errno(name string) syscall.Errno { return errnos()[name] }
 
 func parse(name string) (fault, bool) {
 	name = strings.TrimSuffix(name, OnceSuffix)
-	if f, ok := legacyNames[name]; ok {
+	if f, ok := commonFaults[name]; ok {
 		return f, true
 	}
 	operation, errno, _ := strings.Cut(name, "-")

@@ -60,7 +60,6 @@ func (p *partition) continuesLogEndWait(config *ring.Partition) bool {
 
 // receiveLogEnd processes a member's report of where its log ends.
 func (c *Core) receiveLogEnd(p *partition, m *member, a *Ack) {
-	// Nodes of an earlier version do not report the end: these are zeros then.
 	m.logEndReported, m.logEnd, m.committed = true, logEnd{a.EndEpoch, a.EndSeq}, a.EndCommitted
 	if m.committed > p.lastSeq && !p.setBackReported {
 		p.setBackReported = true

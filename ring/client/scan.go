@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/admission"
@@ -619,13 +617,6 @@ func (c *Client) nodeScanTimeout() time.Duration { return c.cfg.Timeout / 2 }
 
 func (s *scan) nodeTimeout() time.Duration { return min(s.client.nodeScanTimeout(), s.timeout) }
 
-func scanError(n *node, err error) *kverr.Error {
-	if status.Code(err) == codes.Unimplemented {
-		return kverr.Newf(kverr.BadRequest, "node %s runs an older build, which cannot list keys: upgrade it", n.id)
-	}
-	return nodeError(err)
-}
-
 // decodePage interprets the answer of a source's node.
 func (s *scan) decodePage(src *scanSource, resp *kringv1.ScanResponse) scanPage {
 	part := scanPage{items: resp.GetItems(), more: resp.GetMore(), bytes: resp.SizeVT()}
@@ -643,7 +634,7 @@ func (s *scan) decodePage(src *scanSource, resp *kringv1.ScanResponse) scanPage 
 	}
 	if s.startCommitPoints != nil {
 		if len(resp.GetCommitted()) != len(src.partitions) {
-			return scanPage{err: kverr.Newf(kverr.BadRequest, "node %s runs an older build, which cannot delete a prefix: upgrade it", src.node.id)}
+			return scanPage{err: kverr.Newf(kverr.Internal, "the answer of node %s lacks its commit points", src.node.id)}
 		}
 		for i, p := range src.partitions {
 			if !part.refusedPartitions[p.GetId()] {
@@ -653,7 +644,7 @@ func (s *scan) decodePage(src *scanSource, resp *kringv1.ScanResponse) scanPage 
 	}
 	if s.appliedSeqs != nil {
 		if len(resp.GetApplied()) != len(src.partitions) {
-			return scanPage{err: kverr.Newf(kverr.UpgradeFirst, "node %s runs an older build, which has no watches: upgrade it", src.node.id)}
+			return scanPage{err: kverr.Newf(kverr.Internal, "the answer of node %s lacks its log positions", src.node.id)}
 		}
 		for i, p := range src.partitions {
 			s.appliedSeqs[int(p.GetId())%len(s.appliedSeqs)] = resp.GetApplied()[i]

@@ -46,7 +46,7 @@ func (n *node) scan(ctx context.Context, req *kringv1.ScanRequest) (resp *kringv
 		return err
 	})
 	if err != nil {
-		return nil, scanError(n, err)
+		return nil, nodeError(err)
 	}
 	return resp, nil
 }

@@ -125,15 +125,6 @@ func (c *Client) Cluster(ctx context.Context) (*kringv1.GetClusterResponse, erro
 	return c.Backend.Cluster(ctx)
 }
 
-// Level returns the cluster level. Without a partition map, it is not known.
-func (c *Client) Level() (level uint32, known bool) {
-	table := c.Table()
-	if table == nil {
-		return 0, false
-	}
-	return table.Settings.Level, true
-}
-
 // Fence returns the latest fence that the gateway knows. It is only a hint: the nodes decide about each write.
 func (c *Client) Fence() ring.Fence {
 	if table := c.Table(); table != nil {
