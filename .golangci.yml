@@ -103,19 +103,19 @@ linters:
             - {pkg: sync, desc: package ring has no goroutines}
             - {pkg: context, desc: package ring does not block}
         replica-is-pure:
-          files: ["${base-path}/node/replica/**", "${base-path}/node/txn/**", "${base-path}/internal/spare/**", "!$test"]
+          files: ["${base-path}/node/internal/replica/**", "${base-path}/node/internal/txn/**", "${base-path}/internal/spare/**", "!$test"]
           list-mode: lax
           allow:
             - github.com/kringdb/kring/ring$
-            - github.com/kringdb/kring/node/entry$
-            - github.com/kringdb/kring/node/txn$
+            - github.com/kringdb/kring/node/internal/entry$
+            - github.com/kringdb/kring/node/internal/txn$
             - github.com/kringdb/kring/node/internal/replayed$
             - github.com/kringdb/kring/internal/flow/trickle$
             - github.com/kringdb/kring/internal/knob$
             - github.com/kringdb/kring/internal/spare$
             - github.com/kringdb/kring/internal/wording$
           deny:
-            - {pkg: github.com/kringdb/kring, desc: "the protocol knows only ring, node/entry, node/txn, node/internal/replayed, internal/flow/trickle and internal/spare"}
+            - {pkg: github.com/kringdb/kring, desc: "the protocol knows only ring, node/internal/entry, node/internal/txn, node/internal/replayed, internal/flow/trickle and internal/spare"}
             - {pkg: google.golang.org, desc: the protocol is pure}
             - {pkg: github.com/cockroachdb, desc: the protocol is pure}
             - {pkg: log/slog, desc: the protocol does not log}
@@ -143,7 +143,7 @@ linters:
             - {pkg: os, desc: it does no I/O}
             - {pkg: context, desc: it does not block}
         coordinator-plan-is-pure:
-          files: ["${base-path}/coordinator/plan/*.go", "!$test"]
+          files: ["${base-path}/coordinator/internal/plan/*.go", "!$test"]
           list-mode: lax
           allow:
             - github.com/kringdb/kring/proto
@@ -164,19 +164,19 @@ linters:
             - github.com/kringdb/kring/ring$
             - github.com/kringdb/kring/ring/ringpb
             - github.com/kringdb/kring/coordinator/state$
-            - github.com/kringdb/kring/coordinator/plan$
-            - github.com/kringdb/kring/coordinator/health$
+            - github.com/kringdb/kring/coordinator/internal/plan$
+            - github.com/kringdb/kring/coordinator/internal/health$
             - github.com/kringdb/kring/internal/machine$
           deny: *decides
         coordinator-health-is-pure:
-          files: ["${base-path}/coordinator/health/*.go", "!$test"]
+          files: ["${base-path}/coordinator/internal/health/*.go", "!$test"]
           list-mode: lax
           allow:
             - github.com/kringdb/kring/proto
             - github.com/kringdb/kring/ring$
             - github.com/kringdb/kring/ring/concern
             - github.com/kringdb/kring/coordinator/state$
-            - github.com/kringdb/kring/coordinator/plan$
+            - github.com/kringdb/kring/coordinator/internal/plan$
             - github.com/kringdb/kring/coordinator/internal/slow$
             - github.com/kringdb/kring/internal/clusterlevel$
             - github.com/kringdb/kring/internal/role$
@@ -219,7 +219,7 @@ linters:
           deny:
             - {pkg: github.com/kringdb/kring, desc: "consensus replicates bytes: package coordinator has the state and gossip"}
         entry-is-small:
-          files: ["${base-path}/node/entry/**", "!$test"]
+          files: ["${base-path}/node/internal/entry/**", "!$test"]
           list-mode: strict
           allow: [$gostd, github.com/kringdb/kring/ring$, github.com/cespare/xxhash/v2]
         store-knows-no-protocol:
@@ -298,10 +298,10 @@ linters:
           files: ["${base-path}/node/internal/**"]
           list-mode: lax
           allow:
-            - github.com/kringdb/kring/node/entry$
-            - github.com/kringdb/kring/node/replica$
+            - github.com/kringdb/kring/node/internal/entry$
+            - github.com/kringdb/kring/node/internal/replica$
             - github.com/kringdb/kring/node/store$
-            - github.com/kringdb/kring/node/txn$
+            - github.com/kringdb/kring/node/internal/txn$
             - github.com/kringdb/kring/node/internal/host$
             - github.com/kringdb/kring/node/internal/cold$
             - github.com/kringdb/kring/node/internal/pacer$
@@ -405,7 +405,7 @@ linters:
         linters: [errcheck]
         text: Close` is not checked
       # Clocks are forbidden only where purity is promised.
-      - path-except: (^|/)(ring|node/replica|node/txn|coordinator/state|coordinator/plan|coordinator/health|coordinator/internal/adopt|coordinator/internal/preview|coordinator/internal/slow|coordinator/internal/weigh)/[a-z_]+\.go$
+      - path-except: (^|/)(ring|node/internal/replica|node/internal/txn|coordinator/state|coordinator/internal/plan|coordinator/internal/health|coordinator/internal/adopt|coordinator/internal/preview|coordinator/internal/slow|coordinator/internal/weigh)/[a-z_]+\.go$
         linters: [forbidigo]
         text: this package is pure
       - path: _test\.go$

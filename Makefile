@@ -72,7 +72,7 @@ TEST_FLAGS  ?=
 TEST_TIMEOUT ?= 40m
 RACE_TIMEOUT ?= 30m
 # The state machines start no goroutines, and the race detector makes their simulations ten times as slow.
-RACE_PACKAGES ?= $(filter-out %/ring %/node/replica %/coordinator/plan %/coordinator/internal/liveness, \
+RACE_PACKAGES ?= $(filter-out %/ring %/node/internal/replica %/coordinator/internal/plan %/coordinator/internal/liveness, \
 	$(shell $(GO) list ./node/... ./coordinator/... ./gateway/... ./bench/... ./ring/... ./cmd/internal/... ./internal/...))
 BENCH       ?= .
 BENCH_FLAGS ?= -benchtime=1s -benchmem
@@ -97,7 +97,7 @@ build-measure: build
 
 # The replication protocol's simulator: 20,000 seeds with the tests, a million at leisure (`make sim`, from seed FIRST on). What
 # fails is printed with the command that replays it.
-SIM   := $(GO) test ./node/replica -run 'TestSimulator$$' -v
+SIM   := $(GO) test ./node/internal/replica -run 'TestSimulator$$' -v
 SEEDS ?= 1000000
 FIRST ?= 1
 

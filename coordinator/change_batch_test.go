@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 

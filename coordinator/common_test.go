@@ -3,7 +3,7 @@ package coordinator
 import (
 	"time"
 
-	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/ring"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kringdb/kring/coordinator/health"
+	"github.com/kringdb/kring/coordinator/internal/health"
 	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/wallclock"

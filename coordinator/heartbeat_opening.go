@@ -1,7 +1,7 @@
 package coordinator
 
 import (
-	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/ring"
 )
 

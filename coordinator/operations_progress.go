@@ -3,9 +3,9 @@ package coordinator
 import (
 	"time"
 
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/coordinator/internal/preview"
 	"github.com/kringdb/kring/coordinator/internal/weigh"
-	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/movecost"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"

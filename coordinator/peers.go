@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kringdb/kring/coordinator/gossip"
-	"github.com/kringdb/kring/coordinator/health"
+	"github.com/kringdb/kring/coordinator/internal/health"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/concern"

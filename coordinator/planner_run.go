@@ -3,8 +3,8 @@ package coordinator
 import (
 	"time"
 
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/coordinator/internal/weigh"
-	"github.com/kringdb/kring/coordinator/plan"
 )
 
 // planMoves takes the next steps of the plan: it proposes changes and requests handovers.

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/internal/consensus"
-	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/internal/sheet"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"

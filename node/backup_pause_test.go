@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/node/entry"
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/internal/entry"
+	"github.com/kringdb/kring/node/internal/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 

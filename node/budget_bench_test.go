@@ -47,7 +47,7 @@ var stages = []stage{
 	{"client: answers taken, callers woken", []string{project + "ring/client.(*batchStream).receiveLoop"}},
 	{"node: requests taken", functionNames((*session).receive)},
 	{"node: values read", functionNames((*Node).prepareRequest)},
-	{"node: the protocol", []string{project + "node/replica.(*Core)."}},
+	{"node: the protocol", []string{project + "node/internal/replica.(*Core)."}},
 	{"node: the log written", []string{project + "node/store/internal/wal.(*Log).run"}},
 	{"node: the log synced", []string{project + "node/store/internal/wal.(*Log).sync"}},
 	{"node: durable, what follows", functionNames((*engine).onLogSynced)},

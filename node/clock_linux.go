@@ -3,7 +3,7 @@ package node
 import (
 	"golang.org/x/sys/unix"
 
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/internal/replica"
 )
 
 // now returns the time of the clock that leases are measured with. It counts the time during which the machine is

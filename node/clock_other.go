@@ -5,7 +5,7 @@ package node
 import (
 	"time"
 
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/internal/replica"
 )
 
 var started = time.Now()

@@ -12,7 +12,7 @@ import (
 	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/internal/stall"
 	"github.com/kringdb/kring/node/internal/budget"
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/internal/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )

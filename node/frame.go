@@ -3,9 +3,9 @@ package node
 import (
 	"fmt"
 
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/node/internal/wire"
-	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/ring"
 )
 

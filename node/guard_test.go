@@ -11,7 +11,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/ring"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/node/internal/budget"
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/node/internal/transit"
-	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/node/internal/budget"
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/node/internal/transit"
-	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )

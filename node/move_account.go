@@ -2,7 +2,7 @@ package node
 
 import (
 	"github.com/kringdb/kring/node/internal/account"
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/ring"
 )
 

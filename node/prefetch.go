@@ -3,7 +3,7 @@ package node
 import (
 	"slices"
 
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/proto/kverr"
 )
 

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/role/restoring"
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/internal/fence"
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/node/internal/wire"
-	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"

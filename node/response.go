@@ -3,8 +3,8 @@ package node
 import (
 	"time"
 
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/node/internal/wire"
-	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/ringpb"

@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/flow"
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/node/internal/transit"
-	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"

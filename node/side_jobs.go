@@ -15,9 +15,9 @@ import (
 	"github.com/kringdb/kring/node/internal/integrity"
 	"github.com/kringdb/kring/node/internal/listing"
 	"github.com/kringdb/kring/node/internal/relay"
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
-	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/internal/replayed"
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/node/entry"
-	"github.com/kringdb/kring/node/txn"
+	"github.com/kringdb/kring/node/internal/entry"
+	"github.com/kringdb/kring/node/internal/txn"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )

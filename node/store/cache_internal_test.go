@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 )
 
 // TestOldReadsAreNotKept checks that a read does not cache its value if the partition was flushed to Pebble since the

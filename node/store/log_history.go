@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/knob"
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
 )

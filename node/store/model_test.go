@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )

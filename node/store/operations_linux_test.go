@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/cold"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
 	"github.com/kringdb/kring/ring"

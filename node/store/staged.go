@@ -8,8 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/cold"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/gaps"
 	"github.com/kringdb/kring/node/store/internal/rangeindex"

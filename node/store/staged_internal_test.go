@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 )
 
 // TestStagedDataIsBounded applies entries while flushes are blocked. Apply must then flush the staged data to Pebble

@@ -3,9 +3,9 @@ package store
 import (
 	"errors"
 
-	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/backlog"
 	"github.com/kringdb/kring/node/internal/cold"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/internal/replayed"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/golang/snappy"
 
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 )
 
 // The record of a separated value (value_separation.go) is that of an applied value (encoding.go), with formatSeparated and

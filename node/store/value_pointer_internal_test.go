@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 )
 
 // FuzzRecord decodes arbitrary records with a correct checksum. An accepted pointer must encode to the same bytes.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/testkit/await"
-	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/account"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
 	"github.com/kringdb/kring/ring"

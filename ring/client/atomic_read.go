@@ -18,7 +18,7 @@ import (
 
 // A transaction without writes needs no log entry, even if its keys are in several partitions. The client reads all
 // partitions, and then confirms that no key has changed. Both rounds wait for locks. So all keys had these states at one
-// moment between the rounds (rule 12 in node/txn/README.md).
+// moment between the rounds (rule 12 in node/internal/txn/README.md).
 //
 // If a partition has changed, the next try reads it alone between the rounds, and does not confirm it. That read is then the
 // moment. So the keys of one partition may change all the time, and the reader still delays no writer.

@@ -4,7 +4,7 @@
 //
 // This package is not part of Kring's public Go API: any release may change it.
 //
-// Concerns are about members. Package coordinator/health also explains partitions that do not serve.
+// Concerns are about members. Package coordinator/internal/health also explains partitions that do not serve.
 package concern
 
 import (

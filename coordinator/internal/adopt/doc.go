@@ -5,7 +5,7 @@
 // would be lost. Tokens that were revoked after the backup would also be valid again.
 //
 // Each node saves the configurations that it has acted on. So the nodes together know every decision that matters
-// (rule 23 in node/replica/README.md):
+// (rule 23 in node/internal/replica/README.md):
 //
 //  1. [Evidence.FetchRecords] requests the records of the nodes, and of all further nodes that their partition maps name.
 //  2. [Evidence.Reconcile] takes the newest configuration of each partition. It lists contradictions and missing nodes.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/ring"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"

@@ -3,8 +3,8 @@ package liveness
 import (
 	"slices"
 
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/coordinator/internal/slow"
-	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/spare"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/internal/plan"
 )
 
 // A sidelined node is no move until it is overdue. The moves must then not wait for the places that its joiners seem to take. Until a

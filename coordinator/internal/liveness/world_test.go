@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/coordinator/internal/slow"
 	"github.com/kringdb/kring/coordinator/internal/weigh"
-	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/machine"
 	"github.com/kringdb/kring/ring"

@@ -20,7 +20,7 @@ import (
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/keyfilter"
 	"github.com/kringdb/kring/internal/knob"
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/wire"

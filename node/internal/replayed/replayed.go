@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/ring"
 )
 

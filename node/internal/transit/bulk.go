@@ -3,7 +3,7 @@ package transit
 import (
 	"time"
 
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/internal/replica"
 )
 
 // bulkActiveDuration bridges the gaps between the large values of one pair of nodes, while those of others fill their links.

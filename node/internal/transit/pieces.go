@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kringdb/kring/node/replica"
-	"github.com/kringdb/kring/node/txn"
+	"github.com/kringdb/kring/node/internal/replica"
+	"github.com/kringdb/kring/node/internal/txn"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )

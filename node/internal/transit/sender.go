@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/flow"
-	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/internal/replica"
 )
 
 const (

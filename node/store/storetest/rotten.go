@@ -3,7 +3,7 @@ package storetest
 import (
 	"fmt"
 
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )

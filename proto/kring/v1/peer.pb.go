@@ -324,7 +324,7 @@ func (x *NearGrant) GetLeases() []*NearGrant_Lease {
 	return nil
 }
 
-// TransactionMessage goes from the primary of one partition to the primary of another. Package node/txn explains the
+// TransactionMessage goes from the primary of one partition to the primary of another. Package node/internal/txn explains the
 // kinds and the fields that each of them uses. A message may be lost or arrive twice.
 type TransactionMessage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`

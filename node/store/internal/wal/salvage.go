@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
