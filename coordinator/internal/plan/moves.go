@@ -338,12 +338,15 @@ func (m *Moves) bytesPerSecond(now time.Time) uint64 {
 	return uint64(sum)
 }
 
-// bytesPerSender returns the mean rate of the nodes that send copies. The caller must hold mu.
+// bytesPerSender returns the mean rate of the nodes that send copies. A move that keeps waiting for a slot, or whose
+// joiner is silent, has no sender. The caller must hold mu.
 func (m *Moves) bytesPerSender(now time.Time) float64 {
 	senders := map[string]bool{}
 	for _, n := range m.nodes {
 		for _, move := range n.incoming {
-			senders[move.progress.GetFrom().GetNodeId()] = true
+			if now.Sub(move.lastActive) <= moveIdleTimeout {
+				senders[move.progress.GetFrom().GetNodeId()] = true
+			}
 		}
 	}
 	return float64(m.bytesPerSecond(now)) / float64(max(len(senders), 1))

@@ -87,6 +87,24 @@ func TestMovesAreReported(t *testing.T) {
 	require.Empty(t, r.Transfers)
 }
 
+// A joiner with one slot receives from one node at a time. If the other senders counted, the throttle would take the
+// rate for far below its limit, and cut it by much more than half.
+func TestRatePerSenderOmitsMovesThatWait(t *testing.T) {
+	const waiting, sending = kringv1.TransferProgress_PHASE_WAITING, kringv1.TransferProgress_PHASE_SNAPSHOT
+	from := func(partition uint32, node string, phase kringv1.TransferProgress_Phase) *kringv1.TransferProgress {
+		return &kringv1.TransferProgress{Partition: partition, From: &kringv1.Replica{NodeId: node}, Phase: phase}
+	}
+	for second, want := range map[kringv1.TransferProgress_Phase]float64{waiting: 4 << 20, sending: 2 << 20} {
+		m, now := NewMoves(), movesBegun
+		m.Heard(movesBeat("n5", 0, 0, from(2, "n3", sending)), now) // its last heartbeat
+		for i := range uint64(40) {
+			now = now.Add(250 * time.Millisecond)
+			m.Heard(movesBeat("n4", 0, i<<20, from(0, "n1", sending), from(1, "n2", second)), now)
+		}
+		require.InEpsilon(t, want, m.bytesPerSender(now), 0.01, second)
+	}
+}
+
 // TestLimits raises client latency during moves. Their rate must fall, and re-replications must be able to begin faster.
 func TestLimits(t *testing.T) {
 	table, source, other := movesTable(t)
