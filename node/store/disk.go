@@ -182,7 +182,7 @@ func newDisk(dir string, options Options) *diskStore {
 		store: d, options: &d.options, files: &d.valueFiles, sizes: &d.valueSizes, space: &d.space, ballast: &d.ballast, damage: &d.damage,
 		pacer: d.Pacer(), worker: newWorker(),
 	}
-	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, worker: newWorker()}
+	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, pacing: &d.pacing, worker: newWorker()}
 	d.reclaimer.batchDelay = jitter(2 * d.options.ReclaimAfter)
 	d.pruner = expiryPruner{store: d, worker: newWorker()}
 	d.answers = answerSweeper{disk: d, worker: newWorker(), partitions: make(map[ring.PartitionID]*answerIndex)}

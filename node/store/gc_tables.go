@@ -21,13 +21,15 @@ import (
 //
 // A compaction needs space before it frees any. One rule covers that for all jobs: the reclaimer tries the compaction,
 // even on a full disk. If the compaction runs out of room, it ends without harm (errCompactionNoSpace). Its job then
-// waits for the next flush, which may delete more, or for reclaimRetryInterval.
+// waits for the next flush, which may delete more, or for reclaimRetryInterval. A compaction that has met a damaged
+// table is repeated in the same way, until a repair has replaced that table.
 type reclaimer struct {
 	store   garbageStore
 	db      *pebble.DB
 	log     *wal.Log
 	options *Options
 	space   *diskSpace
+	pacing  *compactionPacing
 
 	worker                     // woken when a job may have become due
 	flushCount   atomic.Uint64 // calls of onFlush
@@ -61,15 +63,15 @@ const (
 type reclaimJob struct {
 	// plan returns the ranges of the next round. If there are none, wait is when to ask again.
 	plan func(c *reclaimJob) (ranges []keyspan.Span, wait time.Duration, err error)
-	// finish ends the round that plan has returned. If outOfSpace is set, some of its garbage is left.
-	finish func(outOfSpace bool)
+	// finish ends the round that plan has returned. The failed ranges still have their garbage.
+	finish func(failed []keyspan.Span)
 
 	// These describe the present round, or the last one.
 	ranges            []keyspan.Span // yet to be compacted
 	flushCountAtStart uint64         // reclaimer.flushCount before the round
 	workDuration      time.Duration
 	lastStepAt        time.Time
-	outOfSpace        bool // a compaction had no room
+	failed            []keyspan.Span // their compactions had no room, or met a damaged table
 }
 
 // remainingPause returns how long a pause of factor times the last round's work still lasts.
@@ -111,24 +113,28 @@ func (r *reclaimer) loop(ctx context.Context) error {
 func (r *reclaimer) stepJob(ctx context.Context, c *reclaimJob) (wait time.Duration, err error) {
 	if len(c.ranges) == 0 {
 		flushes := r.flushCount.Load()
-		if wait := time.Until(c.lastStepAt.Add(reclaimRetryInterval)); c.outOfSpace && c.flushCountAtStart == flushes && wait > 0 {
+		wait = time.Until(c.lastStepAt.Add(reclaimRetryInterval))
+		if len(c.failed) > 0 && c.flushCountAtStart == flushes && wait > 0 {
 			return wait, nil
 		}
 		c.ranges, wait, err = c.plan(c)
 		if len(c.ranges) == 0 {
 			return wait, err
 		}
-		c.flushCountAtStart, c.workDuration, c.outOfSpace = flushes, 0, false
+		c.flushCountAtStart, c.workDuration, c.failed = flushes, 0, nil
 	}
 	began := time.Now()
 	err = r.db.Compact(ctx, c.ranges[0].From, c.ranges[0].To, false)
+	if err != nil {
+		c.failed = append(c.failed, c.ranges[0])
+	}
 	c.ranges, c.workDuration, c.lastStepAt = c.ranges[1:], c.workDuration+time.Since(began), time.Now()
 	r.space.refresh()
 	if errors.Is(err, errCompactionNoSpace) {
-		c.outOfSpace, err = true, nil
+		err = nil
 	}
 	if len(c.ranges) == 0 {
-		c.finish(c.outOfSpace)
+		c.finish(c.failed)
 	}
 	return 0, err
 }

@@ -2,11 +2,15 @@ package store
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/node/internal/pacer"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -130,6 +134,62 @@ func TestCoalescedWaitsForItsSnapshot(t *testing.T) {
 	d.requireWait(t, 30*time.Second, never)
 	delete(d.snapshots, open)
 	d.requireNext(t, 31*time.Second, 1)
+}
+
+// openReclaiming opens a store with two tables for the same key, so that a compaction has to write a table.
+func openReclaiming(t *testing.T, fs vfs.FS) (*diskStore, keyspan.Span) {
+	s, err := New("node", Options{FS: fs, ReserveBytes: testReserve, SegmentBytes: minSegmentBytes, ValueCacheBytes: -1})
+	require.NoError(t, err)
+	d, key := s.(*diskStore), appendDataKey(nil, 1, firstGeneration, []byte("key"))
+	for range 2 {
+		require.NoError(t, firstError(d.db.Set(key, nil, pebble.NoSync), d.db.Flush()))
+	}
+	return d, keyspan.Span{From: key, To: keyspan.Successor(key)}
+}
+
+// After a round, the job pauses for as long as it has worked. A low disk cannot wait for that.
+func TestLowDiskEndsThePauseAfterARound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for free, want := range map[uint64]time.Duration{1 << 40: time.Hour, testReserve: never} {
+			lastRound := &reclaimJob{lastStepAt: time.Now(), workDuration: time.Hour}
+			_, wait, err := newDeleting(free).reclaimer.planDeletedRanges(lastRound)
+			require.NoError(t, err)
+			require.Equal(t, want, wait) // never: it has looked for deleted ranges, and found none
+		}
+	})
+}
+
+func TestOnlyRangesOfFailedCompactionsWaitAgain(t *testing.T) {
+	d := newDeleting(0)
+	d.drop(1, 0)
+	d.drop(2, 0)
+	d.requireNext(t, 0, 1, 2)
+	d.reclaimer.finishDeletedRanges([]keyspan.Span{d.reclaimer.currentRanges[1].span(keySpaceAnswer)})
+	d.requireNext(t, 0, 2)
+	d.reclaimer.finishDeletedRanges(nil)
+	require.Zero(t, d.reclaimer.deletedRangeCount())
+}
+
+// Listings stay slow until their tombstones are compacted, and the job's pause is a multiple of that time.
+func TestCompactionsForListingsHaveTheirFullShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := heldCompactionsFS{vfs.NewMem(), make(chan struct{})}
+		d, span := openReclaiming(t, fs)
+		urgencyBesideRequests := func() pacer.Urgency {
+			synctest.Wait()
+			makeBusy(d.Pacer())
+			return d.pacing.compactionUrgency(&d.space)
+		}
+		before := urgencyBesideRequests()
+		d.reclaimer.recordScanWaste(minWastedStepsToCompact, []keyspan.Span{span})
+		during := urgencyBesideRequests()
+		close(fs.release)
+		after := urgencyBesideRequests()
+		require.NoError(t, d.Close())
+		require.Less(t, before, pacer.Due)
+		require.Equal(t, pacer.Due, during)
+		require.Less(t, after, pacer.Due)
+	})
 }
 
 // TestFlushAfter checks how long a change waits for a flush: at random, between half of FlushEvery and all of it. The

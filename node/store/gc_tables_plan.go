@@ -112,13 +112,13 @@ func (r *reclaimer) deletedRangeCount() int {
 }
 
 // planDeletedRanges returns the compactions for all deleted ranges that are due. After a round, the job pauses for as
-// long as it has worked. So deleted ranges take at most half of the disk's time.
+// long as it has worked, unless the disk is low: a round can take many minutes.
 //
 // On a node with many writes, Pebble's own compactions have usually removed a range by then, together with its
 // tombstone. So only the parts count that lie in tables with tombstones. Pebble's estimate of the bytes below a range
 // tombstone cannot decide this, because it omits level 0.
 func (r *reclaimer) planDeletedRanges(c *reclaimJob) (ranges []keyspan.Span, wait time.Duration, err error) {
-	if wait := c.remainingPause(1); wait > 0 {
+	if wait := c.remainingPause(1); wait > 0 && !r.space.isLow() {
 		return nil, wait, nil
 	}
 	due, wait := r.takeDeletedRanges(time.Now())
@@ -147,19 +147,22 @@ func (r *reclaimer) planDeletedRanges(c *reclaimJob) (ranges []keyspan.Span, wai
 		}
 	}
 	if ranges, _ = r.splitIntoCompactions(left, levels[lowestLevel]); len(ranges) == 0 {
-		r.finishDeletedRanges(false)
+		r.finishDeletedRanges(nil)
 	}
 	return ranges, 0, nil
 }
 
-func (r *reclaimer) finishDeletedRanges(outOfSpace bool) {
+// finishDeletedRanges lets the ranges wait again that overlap a failed compaction.
+func (r *reclaimer) finishDeletedRanges(failed []keyspan.Span) {
 	r.mu.Lock()
 	left := r.currentRanges
 	r.currentRanges = nil
 	r.mu.Unlock()
-	if outOfSpace {
-		r.addDeletedRanges(left)
-	}
+	r.addDeletedRanges(slices.DeleteFunc(left, func(v deletedRange) bool {
+		return !slices.ContainsFunc(generationKeySpaces[:], func(space byte) bool {
+			return !coveringSpanWithin(failed, v.span(space)).Empty()
+		})
+	}))
 }
 
 // takeDeletedRanges returns the ranges that can be compacted now. If there are none, wait is when to ask again. A range
@@ -319,8 +322,8 @@ func coveringSpanWithin(spans []keyspan.Span, area keyspan.Span) (hull keyspan.S
 	return hull
 }
 
-func (r *reclaimer) finishSweep(outOfSpace bool) {
-	if outOfSpace {
+func (r *reclaimer) finishSweep(failed []keyspan.Span) {
+	if len(failed) > 0 {
 		r.scheduleSweep(0)
 	} else {
 		r.garbageBytes.Store(0)
@@ -397,14 +400,16 @@ func (r *reclaimer) planScanWaste(c *reclaimJob) (ranges []keyspan.Span, wait ti
 		r.scanWaste.stepsToCompact = needed
 		return nil, never, nil
 	}
+	r.pacing.listingsWait.Store(true)
 	if len(ranges) == 0 {
-		r.finishScanWaste(false)
+		r.finishScanWaste(nil)
 	}
 	return ranges, never, nil
 }
 
 // finishScanWaste forgets the waste. If garbage is left, the next listings report it again.
-func (r *reclaimer) finishScanWaste(bool) {
+func (r *reclaimer) finishScanWaste([]keyspan.Span) {
+	r.pacing.listingsWait.Store(false)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.scanWaste = scanWaste{}

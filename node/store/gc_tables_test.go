@@ -131,3 +131,34 @@ func TestReclaimGoesOnAfterACrash(t *testing.T) {
 		require.NoError(t, h.Close())
 	}
 }
+
+// TestReclaimResumesAfterARepair drops partitions whose table is damaged elsewhere, so that their compaction fails.
+// The space must return after the repair, although nothing more is written.
+func TestReclaimResumesAfterARepair(t *testing.T) {
+	slowtest.Mark(t) // the scheduler pauses after a failed compaction
+	w := newTwins(t)
+	w.options.ReclaimAfter = 1
+	w.open()
+	dropped := []ring.PartitionID{4, 6} // the damage lies between them
+	for _, p := range dropped {
+		var entries []*entry.Entry
+		for seq := uint64(1); seq <= twinKeys/2; seq++ {
+			entries = append(entries, storetest.Put(seq, 1, twinKey(seq), storetest.Noise(seq<<16|uint64(p), 500)))
+		}
+		w.local.Write(p, entries...)
+	}
+	require.NoError(t, w.local.Flush())
+	require.NoError(t, store.CompactAll(w.local.Store))
+	require.NoError(t, w.local.Close())
+	w.flip()
+	w.open()
+	before := w.local.Stats().DataBytes
+	emptied(t, w.local, dropped...)
+	require.NoError(t, w.local.Flush())
+	found := func() bool { return repairs(w.local).Damage().Pending > 0 }
+	require.Eventually(t, found, 30*time.Second, 5*time.Millisecond)
+	require.NoError(t, repairs(w.local).Repair(t.Context(), w))
+	require.NoError(t, w.local.Flush())
+	freed := func() bool { return w.local.Stats().DataBytes < before*3/4 }
+	require.Eventually(t, freed, 30*time.Second, 5*time.Millisecond)
+}

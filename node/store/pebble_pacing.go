@@ -43,6 +43,7 @@ type compactionPacing struct {
 	sublevelsStale atomic.Bool               // a flush, a compaction or an ingestion has ended since that count
 	flushCanWait   atomic.Bool               // a flush is in progress, and nothing waits for it
 	dirtyPercent   atomic.Int64              // how much of the next flush has been applied
+	listingsWait   atomic.Bool               // the reclaimer compacts tombstones that slow listings down
 }
 
 func newCompactionPacing() compactionPacing {
@@ -82,9 +83,12 @@ func (p *compactionPacing) beginFlush() *pacer.Worker {
 
 // beginCompaction starts a compaction. It speeds up with each run that waits for it.
 func (p *compactionPacing) beginCompaction(space *diskSpace) *pacer.Worker {
-	return p.pacer.NewWorker(pacer.Compaction, func() pacer.Urgency {
-		return p.urgency(!space.isLow(), p.compactionBacklog())
-	})
+	return p.pacer.NewWorker(pacer.Compaction, func() pacer.Urgency { return p.compactionUrgency(space) })
+}
+
+// compactionUrgency is at least pacer.Due if the disk or listings need compactions. The runs show neither of these.
+func (p *compactionPacing) compactionUrgency(space *diskSpace) pacer.Urgency {
+	return p.urgency(!space.isLow() && !p.listingsWait.Load(), p.compactionBacklog())
 }
 
 // compactionBacklog reaches pacer.Due one run before compactions become urgent.
