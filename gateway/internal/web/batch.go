@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	maxBatchLinesInFlight = 1024                 // operations of one request in progress, as in Client.Batch
+	maxBatchLinesInFlight = 256                  // operations of one request in progress; more delay other clients
 	maxBatchBytesInFlight = 4 << 20              // what they hold, unless the gateway has little memory
 	lineOverheadBytes     = core.SmallValueBytes // the goroutine of a line in progress, and later its small answer
 	maxLineNumberDigits   = 20                   // length of a line number in an idempotency key

@@ -2,12 +2,14 @@ package web
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"encoding/json/jsontext"
 	"fmt"
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -29,6 +31,31 @@ func TestAnOpenBatchHoldsNoMemory(t *testing.T) {
 	_, err = newReader(c).ReadString('}')
 	require.NoError(t, err)
 	require.Zero(t, h.server.core.BodyMemory.Used())
+}
+
+// TestABatchRunsFewLinesAtOnce holds the first line back. Each line that runs beside it has a stack, and a place
+// before other clients in the queues of the nodes.
+func TestABatchRunsFewLinesAtOnce(t *testing.T) {
+	const most = 256
+	var begun atomic.Int64
+	filled := make(chan struct{})
+	h := start(t, func(s *settings) {
+		s.Client.(*twin).before = func(_ context.Context, _ string, key []byte) error {
+			if begun.Add(1) == most {
+				close(filled)
+			}
+			if string(key) == "0" {
+				<-filled
+				assert.EqualValues(t, most, begun.Load())
+			}
+			return nil
+		}
+	})
+	var lines strings.Builder
+	for i := range 4 * most {
+		fmt.Fprintf(&lines, `{"key":"%d","value":""}`+"\n", i)
+	}
+	require.Len(t, h.batch("", lines.String()), 4*most)
 }
 
 // TestBatchesDoNotDeadlock has batches whose lines and values need many times the gateway's memory.
