@@ -84,7 +84,7 @@ func medianBounds(clocks []int64) (from, to int64) {
 }
 
 // isClockSkewed reports whether a node would expire keys at the wrong time if it were a primary. A node that reports
-// its expiry clock is evaluated by that clock. A node of an earlier version expires keys by its wall clock. The caller
+// its expiry clock is evaluated by that clock. A node that has none yet is evaluated by its wall clock. The caller
 // must hold mu and have called compareClocks.
 func (h *heartbeatTracker) isClockSkewed(b *nodeHeartbeat, usual time.Duration) bool {
 	if b.expiryClockNanos == 0 {

@@ -13,7 +13,7 @@ const maxLoggedForeignClusters = 16
 
 const (
 	// foreignRetryInterval is how long a process does not contact a configured address at which it has met another cluster.
-	// Each contact would pass on the members of its own cluster, which older releases there accept.
+	// Each contact would pass on the members of its own cluster.
 	foreignRetryInterval = time.Minute
 	maxForeignAddresses  = 256 // addresses of other clusters that are remembered
 )

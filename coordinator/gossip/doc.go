@@ -5,7 +5,7 @@
 //
 // A process that belongs to a cluster publishes a digest of the cluster's ID, in GossipMeta.cluster. It ignores every
 // member with another digest, and does not pass on what it hears of them. So two clusters with the same name stay apart,
-// even if one process has joined both. A process without a digest is new, or of an older release. All clusters accept it,
+// even if one process has joined both. A process without a digest is new. All clusters accept it,
 // and it accepts all members. A new process gets its cluster from its data directory, from its registration, or from the
 // first partition map that it receives. It asks only the cluster that has the most addresses in Config.Join (plurality.go).
 //

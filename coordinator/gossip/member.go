@@ -31,7 +31,7 @@ type Member struct {
 	NewestLevel uint32    // the highest cluster level that it supports
 	Identity    uint64    // digest of its identity file; 0: it has none
 	Stop        Stop
-	// HasCluster says that it belongs to a cluster. It is false for a new member, and for one of the first release.
+	// HasCluster says that it belongs to a cluster. It is false for a new member.
 	HasCluster bool
 	// Rivals counts the other live boots with the same role and ID: after a recent restart, or if two processes share
 	// an ID.

@@ -1,7 +1,7 @@
 // Package machine finds the nodes that share a machine although no --machine says so.
 //
-// The leader of the coordinators reads the machine from a node's address, and stores nothing. So the rule also covers
-// nodes of older releases, and a rolling upgrade of the nodes changes no placement.
+// The leader of the coordinators reads the machine from a node's address, and stores nothing. So a rolling upgrade
+// of the nodes changes no placement.
 package machine
 
 import (

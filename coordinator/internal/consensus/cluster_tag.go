@@ -12,8 +12,7 @@ import (
 // of a connection names only the cluster's name, which several clusters may have.
 //
 // The ID follows the address of the sender in the header of a message. Raft uses that address only to compare it with
-// the one in another message of the same sender. So coordinators of older releases accept the messages. Their own
-// messages have no ID, and are accepted.
+// the one in another message of the same sender. Messages without an ID are accepted.
 type clusterTag struct {
 	id atomic.Pointer[string]
 	// mayJoin reports whether a coordinator without a cluster may follow this one; nil: any.
