@@ -78,9 +78,6 @@ func (l *Live) statusLines(s Second) []string {
 	return lines
 }
 
-// Close leaves the drawing on the screen. Later output appears below it.
-func (l *Live) Close() { l.drawnLines = 0 }
-
 // draw replaces the previous drawing with text, followed by lines. The next drawing replaces only lines.
 func (l *Live) draw(text string, lines []string) {
 	if l.err != nil {

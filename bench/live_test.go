@@ -2,7 +2,6 @@ package bench_test
 
 import (
 	"bytes"
-	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
@@ -60,10 +59,6 @@ func TestLiveDrawsOverItself(t *testing.T) {
 	}
 	assert.Contains(t, text, "▇█", "what rises is drawn rising")
 
-	live.Close()
-	fmt.Fprintln(&b, "the summary")
-	live.Second(bench.Second{At: 101, Length: 1})
-	assert.Contains(t, strings.Join(screen(t, b.String()), "\n"), "the summary")
 	broken := bench.NewLive(failingWriter{}, "", 80)
 	broken.Second(bench.Second{Length: 1})
 	assert.ErrorContains(t, broken.Err(), "pipe")

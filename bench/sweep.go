@@ -356,12 +356,6 @@ func (p *Printer) Step(s SweepStep) {
 		s.Failed, 100*s.CPUShare, held)
 }
 
-// Sweep prints the summary of a sweep.
-func (p *Printer) Sweep(r *SweepResult) {
-	p.SweepFigures(r)
-	p.printf("%s\n", r.Verdict)
-}
-
 // SweepFigures prints the summary of a sweep without the verdict.
 func (p *Printer) SweepFigures(r *SweepResult) {
 	if r.Closed != nil {

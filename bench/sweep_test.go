@@ -42,7 +42,8 @@ func sweep(t *testing.T, s Sweep) (*SweepResult, string) {
 	require.NoError(t, err)
 	r, err := s.Run(t.Context())
 	require.NoError(t, err)
-	p.Sweep(r)
+	p.SweepFigures(r)
+	p.printf("%s\n", r.Verdict)
 	require.NoError(t, p.Err())
 	return r, text.String()
 }

@@ -11,9 +11,8 @@ import (
 
 // Client is the Target that uses the Go client: there is no gateway between the generator and the nodes.
 type Client struct {
-	client     *client.Client
-	seeds      []string
-	ownsClient bool
+	client *client.Client
+	seeds  []string
 }
 
 // OpenClient opens a Go client, and returns once the client holds the partition map. Close also closes the client.
@@ -22,11 +21,8 @@ func OpenClient(ctx context.Context, c client.Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the client: %w", err)
 	}
-	return &Client{client: opened, seeds: c.Seeds(), ownsClient: true}, nil
+	return &Client{client: opened, seeds: c.Seeds()}, nil
 }
-
-// NewClient returns a Client that uses c. Close leaves c open.
-func NewClient(c *client.Client) *Client { return &Client{client: c} }
 
 // Stats returns the statistics of the client. They show the share of requests that needed a coordinator.
 func (t *Client) Stats() client.Stats { return t.client.Stats() }
@@ -131,9 +127,6 @@ func versionOrError(r client.Result, err error) (uint64, error) {
 
 // Close implements Target.
 func (t *Client) Close() error {
-	if !t.ownsClient {
-		return nil
-	}
 	if err := t.client.Close(); err != nil {
 		return fmt.Errorf("close the client: %w", err)
 	}

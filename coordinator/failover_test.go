@@ -321,7 +321,6 @@ func TestNewRolesAreForThoseThatCanTakeThem(t *testing.T) {
 		return out
 	}
 	require.Equal(t, []bool{false, false, false, true}, may(v.MayBePrimary))
-	require.Equal(t, []bool{false, false, false, true}, may(v.MayReceive))
 	require.False(t, v[table.Members[0].Node].Full, "not known is not full")
 
 	// A restart is a new process: what the previous one reported no longer counts.

@@ -50,14 +50,10 @@ func (cc *clusterClock) millis(at replica.Time) uint64 {
 	return uint64(max(cc.unix(at).Milliseconds(), 0))
 }
 
-// adjust compares the cluster time with the members' clocks and corrects it. wall is this node's wall clock in Unix
-// time. It is used alone if c is nil, because coordinators of an earlier version send no clocks. stepped is how far
-// the kept time jumped; 0: by no more than clockTolerance.
-func (cc *clusterClock) adjust(at replica.Time, wall time.Duration, c *kringv1.Clocks) (stepped time.Duration) {
-	if c == nil {
-		c = &kringv1.Clocks{WallFrom: int64(wall), WallTo: int64(wall)}
-	}
-	if c.GetEarly() {
+// adjust compares the cluster time with the members' clocks and corrects it. stepped is how far the kept time jumped;
+// 0: by no more than clockTolerance.
+func (cc *clusterClock) adjust(at replica.Time, c *kringv1.Clocks) (stepped time.Duration) {
+	if c == nil || c.GetEarly() {
 		return 0
 	}
 	passed := time.Duration(at - cc.lastSyncAt)
@@ -164,7 +160,7 @@ func (n *Node) syncClock(sent, answered replica.Time, c *kringv1.Clocks) {
 	e.mu.Lock()
 	stepped := e.clock.adjustCoarsely(sent+trip/2, c)
 	if n.rttFilter.acceptSample(time.Duration(trip)) {
-		stepped += e.clock.adjust(sent+trip/2, time.Duration(wallclock.UnixNano(time.Now())), c)
+		stepped += e.clock.adjust(sent+trip/2, c)
 	}
 	e.mu.Unlock()
 	if stepped != 0 {

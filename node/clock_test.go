@@ -28,7 +28,7 @@ func (r *clockRig) pass(d time.Duration, walls, kept []time.Duration) {
 		if len(kept) > 0 {
 			c.KeptFrom, c.KeptTo = r.middle(kept)
 		}
-		r.k.adjust(r.at, time.Duration(r.at)+walls[0], c)
+		r.k.adjust(r.at, c)
 		r.most = max(r.most, r.off().Abs())
 	}
 }
@@ -92,7 +92,7 @@ func TestClockFollowsSmallDifferencesSlowly(t *testing.T) {
 // and all other wall clocks show.
 func TestStartTakesTheTimeOfTheOthers(t *testing.T) {
 	r := startClock(t, hours)
-	r.k.adjust(r.at, hours, &kringv1.Clocks{WallFrom: 1, WallTo: 1, Early: true})
+	r.k.adjust(r.at, &kringv1.Clocks{WallFrom: 1, WallTo: 1, Early: true})
 	require.False(t, r.k.synced, "the coordinator has not heard the others yet")
 	r.pass(time.Second, []time.Duration{hours, hours, hours}, right)
 	require.Less(t, r.off().Abs(), clockTolerance)
@@ -106,8 +106,8 @@ func TestStartTakesTheTimeOfTheOthers(t *testing.T) {
 	require.Less(t, r.off().Abs(), clockTolerance, "of two the earlier")
 
 	r = startClock(t, hours)
-	r.k.adjust(r.at, time.Duration(r.at)+hours, nil)
-	require.Equal(t, hours, r.off(), "coordinators of an earlier version tell nothing")
+	r.k.adjust(r.at, nil)
+	require.Equal(t, hours, r.off(), "an answer without clocks changes nothing")
 }
 
 func TestGuessCorrectsOnlyAWrongClockAtTheStart(t *testing.T) {

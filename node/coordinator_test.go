@@ -162,6 +162,7 @@ func (m *coordinator) Heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 	return &kringv1.HeartbeatResponse{
 		ClusterId: m.settings.ClusterID, TableVersion: m.table.Version, Handovers: m.handovers, TransferLimits: m.limits,
 		NobodyStays: req.Leaving && m.nobodyStays(), Access: m.access, EmptyStorePermitted: req.WantsEmptyStore && m.permits,
+		Clocks: &kringv1.Clocks{WallFrom: req.UnixNanos, WallTo: req.UnixNanos},
 	}, nil
 }
 

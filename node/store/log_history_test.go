@@ -25,9 +25,9 @@ func oldest(t *testing.T, s store.Store) uint64 {
 			require.ErrorIs(t, err, store.ErrTrimmed)
 			return after
 		}
-		seq, _, err := entry.DecodeHeader(got[0])
-		require.NoError(t, err)
-		require.Equal(t, after, seq)
+		var e entry.Entry
+		require.NoError(t, entry.Decode(got[0], &e))
+		require.Equal(t, after, e.Seq)
 	}
 	return 0
 }

@@ -40,16 +40,3 @@ func FromLocation(l *ring.Location) *kringv1.LocateResponse {
 		TableVersion:  l.TableVersion,
 	}
 }
-
-// ToLocation decodes l.
-func ToLocation(l *kringv1.LocateResponse) ring.Location {
-	out := ring.Location{
-		Partition:    ToPartition(l.GetPartition()),
-		Preferred:    ring.NodeID(l.GetPreferredNode()),
-		TableVersion: l.GetTableVersion(),
-	}
-	for _, m := range l.GetMembers() {
-		out.Members = append(out.Members, ToMember(m))
-	}
-	return out
-}

@@ -59,15 +59,6 @@ func TestChangeRoundTrip(t *testing.T) {
 	require.Equal(t, next, applied)
 }
 
-func TestLocationRoundTrip(t *testing.T) {
-	table := sample(t)
-	preferred, err := table.PreferredOwners()
-	require.NoError(t, err)
-	l, err := table.Locate([]byte("k"), preferred)
-	require.NoError(t, err)
-	require.Equal(t, l, ToLocation(overTheWire(t, FromLocation(&l), new(kringv1.LocateResponse))))
-}
-
 func TestToTableRefusesMisplacedPartitions(t *testing.T) {
 	broken := FromTable(sample(t))
 	broken.Partitions = broken.Partitions[1:]

@@ -28,7 +28,9 @@ func planOf(t require.TestingT, table *ring.Table, v View, out map[ring.NodeID]b
 // hasRoom reports whether any node can receive a copy of p.
 func hasRoom(t *ring.Table, v View, p *ring.Partition) bool {
 	for i := range t.Members {
-		if m := &t.Members[i]; v.MayReceive(m) && !p.IsInSync(m.Replica()) && !p.IsJoining(m.Replica()) {
+		m := &t.Members[i]
+		mayReceive := v.Standing(m) <= ring.StandingReluctant && v.diskRoom(m).Ample >= 0
+		if mayReceive && !p.IsInSync(m.Replica()) && !p.IsJoining(m.Replica()) {
 			return true
 		}
 	}

@@ -19,17 +19,6 @@ func (v View) Doubtful(m *ring.Member) bool {
 	return c.Health == Failed || c.Health == Suspect && (!c.Unheard || m.State == ring.MemberDown)
 }
 
-// Problems returns the worst problem of each partition that has one, sorted by partition. v may be nil.
-func Problems(s *state.State, v View, now time.Time) []*kringv1.PartitionProblem {
-	var out []*kringv1.PartitionProblem
-	for i := range s.Table.Partitions {
-		if p := ProblemOf(s, v, now, &s.Table.Partitions[i]); p != nil {
-			out = append(out, p)
-		}
-	}
-	return out
-}
-
 // ProblemOf returns the worst problem of p and since when it has existed, or nil. Most times were decided together with
 // the changes, so a new leader returns the same.
 func ProblemOf(s *state.State, v View, now time.Time, p *ring.Partition) *kringv1.PartitionProblem {

@@ -23,7 +23,9 @@ func followersOf(p *ring.Partition) (out []ring.NodeID) {
 
 func TestProblems(t *testing.T) {
 	s := statetest.Formed(t)
-	require.Empty(t, Problems(s.State, nil, time.Time{}))
+	for i := range s.State.Table.Partitions {
+		require.Nil(t, ProblemOf(s.State, nil, time.Time{}, &s.State.Table.Partitions[i]))
+	}
 	p := s.State.Table.Partitions[0]
 	problem := func() (kringv1.PartitionProblem_Kind, int64) {
 		found := ProblemOf(s.State, nil, time.Time{}, &s.State.Table.Partitions[0])

@@ -43,11 +43,6 @@ func (v View) Standing(m *ring.Member) ring.Standing {
 // MayBePrimary reports whether m is fit. Another replica becomes a primary only if no fit one exists.
 func (v View) MayBePrimary(m *ring.Member) bool { return v.Standing(m) == ring.StandingFit }
 
-// MayReceive reports whether m may receive copies for any reason. Other nodes may receive those of a re-replication or a drain.
-func (v View) MayReceive(m *ring.Member) bool {
-	return v.Standing(m) <= ring.StandingReluctant && v.diskRoom(m).Ample >= 0
-}
-
 // diskRoom returns how many more bytes m can take.
 func (v View) diskRoom(m *ring.Member) ring.Room {
 	c, room := v[m.Node], unlimitedRoom

@@ -9,7 +9,7 @@ import (
 )
 
 // Budget bounds the requests or the bytes that all frontends hold together. A client's request waits for its share
-// with Enter, or holds a ticket that Resize changes. ForceAdd is for what belongs to no single client.
+// with Enter, or holds a ticket that Resize changes. Add is for what belongs to no single client.
 type Budget struct {
 	*admission.Budget
 	// ErrFull is the refusal of what cannot wait. Its code is kverr.Busy.
@@ -42,12 +42,6 @@ func (b *Budget) TryReserve(caller admission.Caller, n int) (release func(), err
 func (b *Budget) TryHold(caller admission.Caller, n int) bool {
 	return int64(n) <= b.Limit() && b.TryCharge(caller, n)
 }
-
-// ForceAdd counts n more, also above the limit. It is for memory that the caller holds already and cannot drop.
-func (b *Budget) ForceAdd(n int64) { b.Add(n) }
-
-// Release gives back n of what ForceAdd has counted.
-func (b *Budget) Release(n int64) { b.Add(-n) }
 
 // WatcherBytes is what a watcher of REST costs in Core.WatchMemory, with its goroutines and its socket.
 const WatcherBytes = 22 << 10

@@ -87,15 +87,6 @@ func (c *Caller) CheckList(prefix, start, end []byte) error {
 	return h.List(prefix, start, end)
 }
 
-// CheckAdmin returns an error unless the caller is an administrator.
-func (c *Caller) CheckAdmin() error {
-	h, err := c.Rights()
-	if err != nil {
-		return err
-	}
-	return h.Admin()
-}
-
 // Anonymous reports whether the caller has no secret.
 func (c *Caller) Anonymous() bool { return c.token.Secret == "" }
 

@@ -55,7 +55,7 @@ func TestBudget(t *testing.T) {
 	require.NoError(t, take(10))
 	require.ErrorContains(t, take(1), "has reached its limit of bytes")
 	require.EqualValues(t, 10, b.Used(), "a refusal counts nothing")
-	b.ForceAdd(5)
+	b.Add(5)
 	require.EqualValues(t, 15, b.Used())
 }
 
@@ -64,7 +64,7 @@ func TestCallerFollowsTheTokens(t *testing.T) {
 	secret, hash, err := access.NewSecret()
 	require.NoError(t, err)
 	shop, anonymous := c.Caller(secret), c.Caller("")
-	require.NoError(t, anonymous.CheckAdmin(), "the cluster has no tokens")
+	require.NoError(t, anonymous.CheckWrite([]byte("a")), "the cluster has no tokens")
 
 	c.UpdateAccessList(&kringv1.HeartbeatResponse{Access: &kringv1.AccessList{Version: 1, Tokens: []*kringv1.Token{
 		{Name: "shop", Hash: hash, Write: [][]byte{[]byte("shop/")}, Read: [][]byte{[]byte("prices/")}},
@@ -72,7 +72,7 @@ func TestCallerFollowsTheTokens(t *testing.T) {
 	require.Equal(t, kverr.Unauthenticated, kverr.CodeOf(anonymous.CheckToken()))
 	require.Equal(t, "shop", shop.TokenName())
 	require.NoError(t, errors.Join(shop.CheckRate(), shop.CheckWrite([]byte("shop/a")), shop.CheckRead([]byte("prices/a")), shop.CheckList([]byte("shop/"), nil, nil)))
-	for _, err := range []error{shop.CheckWrite([]byte("prices/a")), shop.CheckRead([]byte("other")), shop.CheckList(nil, nil, nil), shop.CheckAdmin()} {
+	for _, err := range []error{shop.CheckWrite([]byte("prices/a")), shop.CheckRead([]byte("other")), shop.CheckList(nil, nil, nil)} {
 		require.Equal(t, kverr.Forbidden, kverr.CodeOf(err))
 	}
 
@@ -81,7 +81,7 @@ func TestCallerFollowsTheTokens(t *testing.T) {
 	}}})
 	require.NoError(t, anonymous.CheckRead([]byte("prices/a")))
 	key := []byte("shop/a")
-	for _, err := range []error{shop.CheckToken(), shop.CheckRate(), shop.CheckRead(key), shop.CheckWrite(key), shop.CheckList(key, nil, nil), shop.CheckAdmin()} {
+	for _, err := range []error{shop.CheckToken(), shop.CheckRate(), shop.CheckRead(key), shop.CheckWrite(key), shop.CheckList(key, nil, nil)} {
 		require.Equal(t, kverr.Unauthenticated, kverr.CodeOf(err), "the token is revoked")
 	}
 }

@@ -33,7 +33,7 @@ func TestScriptsShareProcessors(t *testing.T) {
 		const heavy, light = "127.1.0.2", "127.1.0.3"
 		send(heavy, numbered("rpush list", 20_000, "#")...).requireNext(":20000")
 
-		d.CPUSlots.ForceAdd(d.CPUSlots.Limit())
+		d.CPUSlots.Add(d.CPUSlots.Limit())
 		var scripts []*peer
 		for i := range 8 {
 			scripts = append(scripts, send(heavy, "eval", long, "1", strconv.Itoa(i)))
@@ -43,7 +43,7 @@ func TestScriptsShareProcessors(t *testing.T) {
 		send(light, "eval", "return 7", "0").requireNext(":7")
 
 		<-time.After(2 * commandTimeout)
-		d.CPUSlots.Release(1)
+		d.CPUSlots.Add(-1)
 		for _, p := range scripts {
 			p.requireNext(":1")
 		}

@@ -80,12 +80,12 @@ func TestAtomicKeepsTheBudgets(t *testing.T) {
 	c := h.server.core
 	await.Until(t, "the budgets are released", func() bool { return c.BodyMemory.Used()+c.AnswerMemory.Used() == 0 })
 
-	c.BodyMemory.ForceAdd(1 << 20)
+	c.BodyMemory.Add(1 << 20)
 	require.Len(t, h.batch("?atomic=true", puts), 5, "a large body gets the overdraft")
 	other := core.MemoryCharge{Memory: c.BodyMemory}
 	require.NoError(t, other.WaitAdd(t.Context(), admission.Request{Cost: 4 << 20}))
 	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath+"&timeout=10ms", []byte(puts)).problem(t).Code)
-	c.AnswerMemory.ForceAdd(5 << 20)
+	c.AnswerMemory.Add(5 << 20)
 	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath+"&timeout=500ms", []byte(gets)).problem(t).Code)
 }
 

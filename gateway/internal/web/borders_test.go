@@ -143,12 +143,12 @@ func TestPagesWithValuesAreBounded(t *testing.T) {
 	h.do(http.MethodPut, "/v1/kv/large", make([]byte, 100_000))
 	h.do(http.MethodPut, "/v1/kv/small", make([]byte, 5000))
 	const held = 40<<20 - 90_000
-	h.server.core.AnswerMemory.ForceAdd(held)
+	h.server.core.AnswerMemory.Add(held)
 	refused := h.do(http.MethodGet, api.KeysPath+"?values=true&limit=10000&timeout=10ms", nil)
 	require.Equal(t, 503, refused.StatusCode)
 	require.Equal(t, "busy", refused.problem(t).Code)
 	require.Equal(t, 200, h.do(http.MethodGet, api.KeysPath+"?values=true&limit=10000&prefix=small", nil).StatusCode)
-	h.server.core.AnswerMemory.Release(held)
+	h.server.core.AnswerMemory.Add(-held)
 	require.Equal(t, 200, h.do(http.MethodGet, api.KeysPath+"?values=true&limit=10000", nil).StatusCode)
 	await.Until(t, "nothing is held", func() bool { return h.server.core.AnswerMemory.Used() == 0 })
 }

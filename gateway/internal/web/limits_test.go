@@ -263,8 +263,8 @@ func TestHeadersWithManyFieldsAreCharged(t *testing.T) {
 	memory := h.server.core.BodyMemory
 	await.Until(t, "the request has returned its memory", func() bool { return memory.Used() == 0 })
 
-	memory.ForceAdd(memory.Limit())
-	defer memory.Release(memory.Limit())
+	memory.Add(memory.Limit())
+	defer memory.Add(-memory.Limit())
 	require.Equal(t, "busy", h.do(http.MethodGet, "/v1/kv/k", nil, fields[:300]...).problem(t).Code)
 	require.Equal(t, http.StatusNotFound, status(append(fields[:200], "Cookie: "+strings.Repeat("c", 20<<10))...))
 }

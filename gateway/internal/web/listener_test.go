@@ -155,7 +155,7 @@ func TestBodiesAreShared(t *testing.T) {
 func TestAnUploadEndsWithItsClientWhileItWaits(t *testing.T) {
 	h := start(t)
 	bodies := h.server.core.BodyMemory
-	bodies.ForceAdd(bodies.Limit())
+	bodies.Add(bodies.Limit())
 	c := h.send("PUT /v1/kv/k?timeout=1m", "Content-Length: 100000")
 	await.Until(t, "the upload to wait", func() bool { return bodies.Stats().Waiting == 1 })
 	began := time.Now()

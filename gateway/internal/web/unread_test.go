@@ -107,17 +107,17 @@ func TestAnswersDoNotWaitForBodies(t *testing.T) {
 		check("GET /v1/kv/large", "", body, 200)
 		check("PUT /v1/kv/k", "If-Match: 17\r\n", body, 400)
 	}
-	h.server.core.BodyMemory.ForceAdd(h.server.core.Limits.MaxBodyBytes)
+	h.server.core.BodyMemory.Add(h.server.core.Limits.MaxBodyBytes)
 	check("PUT /v1/kv/k?timeout=10ms", "", "Content-Length: 10000\r\n\r\nhalf", 503)
 	check("PUT /v1/kv/k?timeout=10ms", "", "Transfer-Encoding: chunked\r\n\r\n2000\r\n"+string(make([]byte, core.SmallValueBytes)), 503)
-	h.server.core.BodyMemory.Release(h.server.core.Limits.MaxBodyBytes)
+	h.server.core.BodyMemory.Add(-h.server.core.Limits.MaxBodyBytes)
 
-	h.server.core.RequestSlots.ForceAdd(1)
+	h.server.core.RequestSlots.Add(1)
 	a, c := h.stall("PUT /v1/kv/k?timeout=10ms", "", stalledBody)
 	defer c.Close()
 	require.Equal(t, 503, a.StatusCode)
 	require.Equal(t, "busy", a.problem(t).Code)
-	h.server.core.RequestSlots.Release(1)
+	h.server.core.RequestSlots.Add(-1)
 }
 
 // TestBodiesThatAreReadKeepTheConnection checks that the connection stays open if no part of a body is left unread.

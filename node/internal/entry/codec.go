@@ -299,13 +299,3 @@ func Verify(b []byte) error {
 	}
 	return nil
 }
-
-// DecodeHeader returns only the seq and epoch of an encoded entry. It does not check the checksum, so b must have been
-// decoded or verified before.
-func DecodeHeader(b []byte) (seq uint64, epoch ring.Epoch, err error) {
-	if len(b) < headerBytes+crcBytes || b[0] != formatEntry {
-		return 0, 0, fmt.Errorf("%w: no entry header", ErrMalformed)
-	}
-	le := binary.LittleEndian
-	return le.Uint64(b[4:]), ring.Epoch(le.Uint64(b[12:])), nil
-}

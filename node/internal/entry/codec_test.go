@@ -86,10 +86,6 @@ func TestRoundTrip(t *testing.T) {
 		var got entry.Entry
 		require.NoError(t, entry.Decode(b, &got))
 		require.Equal(t, e, got)
-		seq, epoch, err := entry.DecodeHeader(b)
-		require.NoError(t, err)
-		require.Equal(t, e.Seq, seq)
-		require.Equal(t, e.Epoch, epoch)
 
 		// Decode refuses the encoding if it is cut short, extended, or has any bit flipped.
 		cut := rapid.IntRange(0, len(b)-1).Draw(t, "cut")

@@ -36,10 +36,6 @@ func FuzzDecode(f *testing.F) {
 				continue
 			}
 			require.Equal(t, b, entry.Encode(nil, &e))
-			seq, epoch, err := entry.DecodeHeader(b)
-			require.NoError(t, err)
-			require.Equal(t, e.Seq, seq)
-			require.Equal(t, e.Epoch, epoch)
 		}
 	})
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/internal/replayed"
@@ -13,11 +12,8 @@ import (
 )
 
 // A chunk of exported request IDs is little endian. It begins with the format byte and the covered range of entries:
-// from (exclusive) and through, 8 bytes each. Then come the requests: the ID in 16 bytes, seq, milliseconds and number
-// in 8 bytes each, and existed in 1 byte. Seqs rise from chunk to chunk.
-//
-// The milliseconds are the partition's hybrid time minus the age of the request. Nodes of earlier versions compare them
-// with the hybrid time. This version ignores them and counts the age from the import.
+// from (exclusive) and through, 8 bytes each. Then come the requests: the ID in 16 bytes, seq, an unused field and number
+// in 8 bytes each, and existed in 1 byte. Seqs rise from chunk to chunk. A request's age counts from the import.
 const (
 	formatRequests      = 1
 	requestHeaderBytes  = 1 + 2*8
@@ -36,11 +32,11 @@ func (c *Core) Requests(id ring.PartitionID) [][]byte {
 	if p == nil {
 		return nil
 	}
-	return p.requests.export(c.now, p.lastSeq, p.hybridTime>>16)
+	return p.requests.export(p.lastSeq)
 }
 
-// export encodes the requests of a log that ends at entry last. millis is the hybrid time of that log.
-func (r *partitionRequests) export(now Time, last, millis uint64) [][]byte {
+// export encodes the requests of a log that ends at entry last.
+func (r *partitionRequests) export(last uint64) [][]byte {
 	first, from := max(0, r.recent.len()-maxExportedRequests), r.coversAfterSeq
 	if first > 0 {
 		from = r.recent.at(first - 1).seq
@@ -53,32 +49,24 @@ func (r *partitionRequests) export(now Time, last, millis uint64) [][]byte {
 		b = binary.LittleEndian.AppendUint64(b, from)
 		b = binary.LittleEndian.AppendUint64(b, last)
 		for j := range n {
-			m := r.recent.at(i + j)
-			age := uint64(time.Duration(now - m.recordedAt).Milliseconds())
-			b = appendLoggedRequest(b, m, millis-min(millis, age))
+			b = appendLoggedRequest(b, r.recent.at(i+j))
 		}
 		out = append(out, b)
 	}
 	return out
 }
 
-func appendLoggedRequest(b []byte, m *loggedRequest, millis uint64) []byte {
+func appendLoggedRequest(b []byte, m *loggedRequest) []byte {
 	le := binary.LittleEndian
 	b = append(b, m.id[:]...)
 	b = le.AppendUint64(b, m.seq)
-	b = le.AppendUint64(b, millis)
+	b = le.AppendUint64(b, 0)
 	b = le.AppendUint64(b, uint64(m.incrementResult))
 	existed := byte(0)
 	if m.existed {
 		existed = 1
 	}
 	return append(b, existed)
-}
-
-// CheckRequests returns an error if chunks are not valid as Installed.Requests.
-func CheckRequests(chunks [][]byte) error {
-	_, _, _, err := decodeRequests(chunks)
-	return err
 }
 
 func decodeRequests(chunks [][]byte) (marks []loggedRequest, from, through uint64, err error) {

@@ -110,7 +110,8 @@ func TestRequestsTravelWithSnapshots(t *testing.T) {
 	}
 	chunks := c.Requests(0)
 	require.Len(t, chunks, 3)
-	require.NoError(t, CheckRequests(chunks))
+	_, _, _, err := decodeRequests(chunks)
+	require.NoError(t, err)
 	to := bareCore()
 	q := to.ensurePartition(0)
 	to.requestIDs.installFromSnapshot(to.now, q, 2100, chunks)
@@ -151,7 +152,7 @@ func TestManyRequestsTravelInPart(t *testing.T) {
 func FuzzRequests(f *testing.F) {
 	_, p, push := remembering(3600e9, 100)
 	push(1)
-	f.Add(appendLoggedRequest(make([]byte, requestHeaderBytes), p.requests.recent.at(0), 1))
+	f.Add(appendLoggedRequest(make([]byte, requestHeaderBytes), p.requests.recent.at(0)))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		marks, from, _, err := decodeRequests([][]byte{b})
 		if err != nil {

@@ -122,8 +122,8 @@ func (e *era) has(seq uint64, epoch ring.Epoch) bool {
 	if b == nil {
 		return false
 	}
-	_, born, err := entry.DecodeHeader(b)
-	return err == nil && born == epoch
+	var e entry.Entry
+	return entry.Decode(b, &e) == nil && e.Epoch == epoch
 }
 
 // check checks the invariants of a node and records which entries it considers committed.
