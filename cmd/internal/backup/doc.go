@@ -23,7 +23,7 @@
 //
 // After all disks were set back, a log uses its sequence numbers and epochs again. So each page comes with a mark of the
 // newest entry that it reflects, and the primary checks that mark before it returns the next page (node/internal/backup/mark.go).
-// Pages of older backups have no marks. For them, the epoch must be unchanged, and some node must have run all the time.
+// Pages of older backups have no marks. Their epoch must be unchanged, and some node must have run all the time.
 // A backup builds on earlier files only if every partition has such a proof (base.go).
 //
 // # Continuous backups

@@ -72,7 +72,9 @@ func TestCallerFollowsTheTokens(t *testing.T) {
 	require.Equal(t, kverr.Unauthenticated, kverr.CodeOf(anonymous.CheckToken()))
 	require.Equal(t, "shop", shop.TokenName())
 	require.NoError(t, errors.Join(shop.CheckRate(), shop.CheckWrite([]byte("shop/a")), shop.CheckRead([]byte("prices/a")), shop.CheckList([]byte("shop/"), nil, nil)))
-	for _, err := range []error{shop.CheckWrite([]byte("prices/a")), shop.CheckRead([]byte("other")), shop.CheckList(nil, nil, nil)} {
+	for _, err := range []error{
+		shop.CheckWrite([]byte("prices/a")), shop.CheckRead([]byte("other")), shop.CheckList(nil, nil, nil),
+	} {
 		require.Equal(t, kverr.Forbidden, kverr.CodeOf(err))
 	}
 
@@ -81,7 +83,9 @@ func TestCallerFollowsTheTokens(t *testing.T) {
 	}}})
 	require.NoError(t, anonymous.CheckRead([]byte("prices/a")))
 	key := []byte("shop/a")
-	for _, err := range []error{shop.CheckToken(), shop.CheckRate(), shop.CheckRead(key), shop.CheckWrite(key), shop.CheckList(key, nil, nil)} {
+	for _, err := range []error{
+		shop.CheckToken(), shop.CheckRate(), shop.CheckRead(key), shop.CheckWrite(key), shop.CheckList(key, nil, nil),
+	} {
 		require.Equal(t, kverr.Unauthenticated, kverr.CodeOf(err), "the token is revoked")
 	}
 }

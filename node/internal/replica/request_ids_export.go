@@ -12,7 +12,7 @@ import (
 )
 
 // A chunk of exported request IDs is little endian. It begins with the format byte and the covered range of entries:
-// from (exclusive) and through, 8 bytes each. Then come the requests: the ID in 16 bytes, seq, an unused field and number
+// from (exclusive) and through, 8 bytes each. Then come the requests: the ID in 16 bytes, seq, zeros and number
 // in 8 bytes each, and existed in 1 byte. Seqs rise from chunk to chunk. A request's age counts from the import.
 const (
 	formatRequests      = 1
