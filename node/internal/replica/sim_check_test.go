@@ -122,8 +122,8 @@ func (e *era) has(seq uint64, epoch ring.Epoch) bool {
 	if b == nil {
 		return false
 	}
-	var e entry.Entry
-	return entry.Decode(b, &e) == nil && e.Epoch == epoch
+	var logged entry.Entry
+	return entry.Decode(b, &logged) == nil && logged.Epoch == epoch
 }
 
 // check checks the invariants of a node and records which entries it considers committed.
