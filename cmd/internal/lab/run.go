@@ -48,8 +48,9 @@ Transaction workloads, with uniform keys:
   wide      writes 1,024 keys
 
 Keys: the run first loads the keys that the workload reads, if they are missing. If one of its keys holds a value of another
-program, it stops and changes nothing. At the end it names the keys that it leaves; --clean removes them. Every value carries
-a checksum. A value that is read back wrong counts as the error "corrupt", and the command exits with 1.
+program, it stops and changes nothing; --no-load checks only a sample of keys that a load has filled. At the end it
+names the keys that it leaves; --clean removes them. Every value carries a checksum. A value that is read back wrong
+counts as the error "corrupt", and the command exits with 1.
 
 Thresholds: if the run misses --max-p99, --max-failed or --min-rate, the command exits with 1. Operations that hang or are
 never sent count against them. A run with thresholds also fails if it is interrupted before its --duration ends, or in an
