@@ -79,7 +79,8 @@ func WasLoaded(ctx context.Context, t Target, m *Mix) (bool, error) {
 	return true, nil
 }
 
-func findForeignKeys(ctx context.Context, t Target, keys KeyRange, found *atomic.Uint64) (foreign ForeignKeys, _ error) {
+func findForeignKeys(ctx context.Context, t Target, keys KeyRange, found *atomic.Uint64) (ForeignKeys, error) {
+	var foreign ForeignKeys
 	walk := keyWalk{target: t, keys: keys, needsValues: func() bool { return true }}
 	walk.visit = func(stored []storedKey) error {
 		for _, k := range stored {

@@ -21,7 +21,7 @@ import (
 const (
 	strayCheckInterval      = 5 * time.Second
 	strayGracePeriod        = 30 * time.Second // a new epoch restarts it
-	maxHeartbeatResponseAge = 5 * time.Second  // after this time without an answer to a heartbeat, the partition map may be old
+	maxHeartbeatResponseAge = 5 * time.Second  // after so long without an answer to a heartbeat, the map may be old
 )
 
 // heartbeatResponse is the coordinators' answer to the newest heartbeat.

@@ -63,7 +63,8 @@ func TestConditionsAboutDataHaveNames(t *testing.T) {
 	}
 	for _, root := range []string{
 		"cmd/internal/backup", "cmd/internal/standby", "cmd/internal/commands/backup",
-		"coordinator/failover.go", "coordinator/internal/plan/failover.go", "node/internal/account", "node/internal/pacer",
+		"coordinator/failover.go", "coordinator/internal/plan/failover.go",
+		"node/internal/account", "node/internal/pacer",
 	} {
 		found, _ := findInSource(t, root, isPacked)
 		found = slices.DeleteFunc(found, func(at string) bool { return strings.Contains(at, "_test.go:") })

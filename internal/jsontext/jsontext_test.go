@@ -30,5 +30,6 @@ func FuzzString(f *testing.F) {
 
 func TestAttributesThatAreNotUTF8(t *testing.T) {
 	got := jsontext.AppendAttributes(nil, "text/K\xf6ln\x85", "", map[string]string{"b": "ö", "a": "1", "c": "\xf6"})
-	require.Equal(t, `,"content_type":"text/Köln\u0085","meta":{"a":"1","b":"ö"},"meta_base64":{"c":"9g"}`, string(got))
+	require.Equal(t,
+		`,"content_type":"text/Köln\u0085","meta":{"a":"1","b":"ö"},"meta_base64":{"c":"9g"}`, string(got))
 }

@@ -24,8 +24,8 @@ const (
 // first. Three rules ensure this:
 //
 //   - After staged data of a partition is flushed to Pebble, the partition's counter rises. Then the flushed keys are
-//     stored here if this node serves the partition's reads, and otherwise removed (updateAfterFlush). Only then are they
-//     no longer staged.
+//     stored here if this node serves the partition's reads, and otherwise removed (updateAfterFlush). Only then are
+//     they no longer staged.
 //   - A read loads the counter before it looks in the staged data. It caches what it finds in Pebble only if the
 //     counter is still the same (fill). So a value that is cached after the counter rises is as new as the flushed
 //     data. One that is cached before is updated.
@@ -117,7 +117,9 @@ func (c *valueCache) fill(p ring.PartitionID, key cacheKey, v *Value, changes ui
 
 // updateAfterFlush updates the cache after staged data of a partition was flushed to Pebble. records contains the encoded
 // values by key; nil: deleted. Unless servesReads is set, it only removes keys: an update would count as a use.
-func (c *valueCache) updateAfterFlush(p ring.PartitionID, generation uint32, records map[string][]byte, servesReads bool) error {
+func (c *valueCache) updateAfterFlush(
+	p ring.PartitionID, generation uint32, records map[string][]byte, servesReads bool,
+) error {
 	c.flushCountMu.Lock()
 	c.flushCounts[p].Add(1)
 	c.flushCountMu.Unlock()
@@ -137,7 +139,8 @@ func (c *valueCache) updateAfterFlush(p ring.PartitionID, generation uint32, rec
 		default:
 			continue
 		}
-		if !servesReads || len(record) == 0 || knob.Exceeds("store.cached-value", len(record), maxCachedValueBytes) || isSeparated(record) {
+		if !servesReads || len(record) == 0 ||
+			knob.Exceeds("store.cached-value", len(record), maxCachedValueBytes) || isSeparated(record) {
 			c.cache.Invalidate(at)
 			continue
 		}

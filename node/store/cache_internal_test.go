@@ -27,7 +27,8 @@ func TestOldReadsAreNotKept(t *testing.T) {
 	require.Equal(t, old, v)
 
 	e := &entry.Entry{Op: entry.OpPut, Seq: 2, Key: []byte("key"), Value: []byte("new")}
-	require.NoError(t, c.updateAfterFlush(3, 1, map[string][]byte{"key": appendValue(nil, appendDataKey(nil, 3, 1, e.Key), e), "other": nil}, true))
+	records := map[string][]byte{"key": appendValue(nil, appendDataKey(nil, 3, 1, e.Key), e), "other": nil}
+	require.NoError(t, c.updateAfterFlush(3, 1, records, true))
 	v, ok = c.get(key)
 	require.True(t, ok)
 	require.Equal(t, Value{Version: 2, Value: []byte("new")}, v)

@@ -138,7 +138,9 @@ func TestCoalescedWaitsForItsSnapshot(t *testing.T) {
 
 // openReclaiming opens a store with two tables for the same key, so that a compaction has to write a table.
 func openReclaiming(t *testing.T, fs vfs.FS) (*diskStore, keyspan.Span) {
-	s, err := New("node", Options{FS: fs, ReserveBytes: testReserve, SegmentBytes: minSegmentBytes, ValueCacheBytes: -1})
+	s, err := New("node", Options{
+		FS: fs, ReserveBytes: testReserve, SegmentBytes: minSegmentBytes, ValueCacheBytes: -1,
+	})
 	require.NoError(t, err)
 	d, key := s.(*diskStore), appendDataKey(nil, 1, firstGeneration, []byte("key"))
 	for range 2 {

@@ -634,7 +634,7 @@ func (s *scan) decodePage(src *scanSource, resp *kringv1.ScanResponse) scanPage 
 	}
 	if s.startCommitPoints != nil {
 		if len(resp.GetCommitted()) != len(src.partitions) {
-			return scanPage{err: kverr.Newf(kverr.Internal, "the answer of node %s lacks its commit points", src.node.id)}
+			return scanPage{err: kverr.Newf(kverr.Internal, "node %s has sent no commit points", src.node.id)}
 		}
 		for i, p := range src.partitions {
 			if !part.refusedPartitions[p.GetId()] {
@@ -644,7 +644,7 @@ func (s *scan) decodePage(src *scanSource, resp *kringv1.ScanResponse) scanPage 
 	}
 	if s.appliedSeqs != nil {
 		if len(resp.GetApplied()) != len(src.partitions) {
-			return scanPage{err: kverr.Newf(kverr.Internal, "the answer of node %s lacks its log positions", src.node.id)}
+			return scanPage{err: kverr.Newf(kverr.Internal, "node %s has sent no log positions", src.node.id)}
 		}
 		for i, p := range src.partitions {
 			s.appliedSeqs[int(p.GetId())%len(s.appliedSeqs)] = resp.GetApplied()[i]

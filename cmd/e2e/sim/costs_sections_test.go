@@ -36,8 +36,8 @@ func costSections() []costSection {
 			defaultSizes: true, measure: (*costMeter).changes,
 		},
 		{
-			name: "fresh", title: "six nodes, whose caches hold the keys that they serve; the costs of three nodes", nodes: 6,
-			keys: growthKeys, partitions: growthPartitions, smallCache: true, measure: (*costMeter).fresh,
+			name: "fresh", title: "six nodes, whose caches hold the keys that they serve; the costs of three nodes",
+			nodes: 6, keys: growthKeys, partitions: growthPartitions, smallCache: true, measure: (*costMeter).fresh,
 		},
 		{
 			name: "grown", title: "the same after n4 to n6 have joined",

@@ -7,5 +7,6 @@
 //   - failures.go: a node that fails and returns repeatedly is unhealthy too.
 //   - detector.go: who is sidelined, and for how long.
 //
-// Package node/internal/replica acts on the decision. A wrong decision costs a copy of redundancy for a while, and never a write.
+// Package node/internal/replica acts on the decision. A wrong decision costs a copy of redundancy for a while,
+// and never a write.
 package slow

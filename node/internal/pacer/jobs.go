@@ -59,7 +59,8 @@ type pacingRule struct {
 	// The most that counts of one turn. A longer turn has waited for the disk, a lock or a processor, which is no work.
 	maxTurn time.Duration
 	share   float64 // a part of a processor's time; 0: no pauses until GrantSpareCPU sets it
-	// The part of the whole node's time while the job CanWait; 0: share. It rises to share in equal ratios with the urgency.
+	// The part of the whole node's time while the job CanWait; 0: share.
+	// It rises to share in equal ratios with the urgency.
 	leastShare            float64
 	leastShareDuringMoves float64       // replaces leastShare while moves run beside clients; 0: leastShare stays
 	maxCredit             time.Duration // a busy node wakes a worker late, and the job makes up for so much of that

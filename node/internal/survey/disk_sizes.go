@@ -8,7 +8,8 @@ import (
 )
 
 // diskSizes stands in for the sizes that are not measured yet. Answers and the accounts of moves ask for them often,
-// and cannot pause. Each estimate reads index blocks in every level, so it is kept until the partition may have doubled.
+// and cannot pause. Each estimate reads index blocks in every level, so it is kept until the partition may have
+// doubled.
 type diskSizes struct {
 	store store.Measurer
 

@@ -237,7 +237,8 @@ func (s *Surveyor) publishResult(wanted *request) {
 	for _, id := range s.cfg.Primaries() {
 		size := s.sizes[id]
 		if size == nil {
-			out.UnreadPartitions, out.UnreadBytes = append(out.UnreadPartitions, uint32(id)), append(out.UnreadBytes, s.diskSizes.get(id))
+			out.UnreadPartitions = append(out.UnreadPartitions, uint32(id))
+			out.UnreadBytes = append(out.UnreadBytes, s.diskSizes.get(id))
 			continue
 		}
 		out.Partitions, out.Bytes = append(out.Partitions, uint32(id)), append(out.Bytes, size.Bytes)
