@@ -44,7 +44,8 @@ func (c *cachePurger) loop(ctx context.Context) error {
 			if purged[key.generationID>>32] {
 				c.values.cache.Invalidate(key)
 			}
-			if work.Pause(ctx); ctx.Err() != nil {
+			work.Pause(ctx)
+			if ctx.Err() != nil {
 				break
 			}
 		}

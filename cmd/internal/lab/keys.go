@@ -46,7 +46,8 @@ func (k *runKeys) prepare(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("check the keys before the run: %w", err)
 		}
-		if k.mayHaveWritten = loaded; loaded {
+		if loaded {
+			k.mayHaveWritten = true
 			return nil
 		}
 	}

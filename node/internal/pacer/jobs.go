@@ -26,15 +26,15 @@ const ms, us = time.Millisecond, time.Microsecond
 // jobRules shows what background work leaves to requests. Every write waits for three nodes, so a burst of work on any
 // node slows the whole cluster. Jobs with a backlog therefore begin with a small share, which grows with that backlog.
 var jobRules = [...]pacingRule{
-	Flush: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 2, leastShare: 1. / 10},
+	Flush: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 2, minShare: 1. / 10},
 	// During moves, a compaction would also rewrite data that is about to leave.
-	Compaction: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 2, leastShare: 1. / 14, leastShareDuringMoves: 1. / 50},
+	Compaction: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 2, minShare: 1. / 14, minShareDuringMoves: 1. / 50},
 	// The collector would fall behind the writes if it lost the time of late wake-ups.
 	ValueGC: {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 2, maxCredit: 50 * ms},
 	// Its turns are mostly writes to the device, and its pauses leave the device to the log's syncs.
 	LogFile: {maxTurn: 10 * ms, share: 1. / 2},
 	Survey: {
-		timeSlice: 200 * us, maxTurn: ms, share: 1. / 10, leastShare: 1. / 60, leastShareDuringMoves: nearlyStopped,
+		timeSlice: 200 * us, maxTurn: ms, share: 1. / 10, minShare: 1. / 60, minShareDuringMoves: nearlyStopped,
 	},
 	// With a quarter, three nodes on two cores more than doubled the clients' p99. With a tenth, an estimate was wrong by 17%.
 	Usage:   {timeSlice: 200 * us, maxTurn: 1600 * us, share: 1. / 7},
@@ -61,7 +61,7 @@ type pacingRule struct {
 	share   float64 // a part of a processor's time; 0: no pauses until GrantSpareCPU sets it
 	// The part of the whole node's time while the job CanWait; 0: share.
 	// It rises to share in equal ratios with the urgency.
-	leastShare            float64
-	leastShareDuringMoves float64       // replaces leastShare while moves run beside clients; 0: leastShare stays
-	maxCredit             time.Duration // a busy node wakes a worker late, and the job makes up for so much of that
+	minShare            float64
+	minShareDuringMoves float64       // replaces minShare while moves run beside clients; 0: minShare stays
+	maxCredit           time.Duration // a busy node wakes a worker late, and the job makes up for so much of that
 }

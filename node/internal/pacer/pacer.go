@@ -99,14 +99,15 @@ func (p *Pacer) chargeWork(job Job, worked time.Duration, urgency Urgency) (paid
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	rule, lane, now := &jobRules[job], &p.jobStates[job], time.Now()
-	share, least := lane.share, rule.leastShare
+	share, least := lane.share, rule.minShare
 	if urgency == Urgent || share == 0 {
 		return now, false
 	}
-	if rule.leastShareDuringMoves > 0 && now.Sub(p.lastMoveAt) < moveActiveDuration {
-		least = rule.leastShareDuringMoves
+	if rule.minShareDuringMoves > 0 && now.Sub(p.lastMoveAt) < moveActiveDuration {
+		least = rule.minShareDuringMoves
 	}
-	if least *= max(p.cores, 1); least > 0 && least < share {
+	least *= max(p.cores, 1)
+	if least > 0 && least < share {
 		share = least * math.Pow(share/least, float64(urgency))
 	}
 	if p.cores < 1 {
