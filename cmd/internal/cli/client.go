@@ -56,6 +56,15 @@ func (f *ClientFlags) WithClient(cmd *cobra.Command, do func(ctx context.Context
 	return UseClient(cmd, c, do)
 }
 
+// WaitContext returns the context of a command that waits for a long task. A --timeout that the user has set limits
+// the whole wait. Its default limits only each request.
+func (f *ClientFlags) WaitContext(ctx context.Context, cmd *cobra.Command) (context.Context, context.CancelFunc) {
+	if cmd.Flags().Changed("timeout") {
+		return context.WithTimeout(ctx, f.Timeout)
+	}
+	return context.WithCancel(ctx)
+}
+
 // Open reads the token and the authorities, and returns a client. All its errors are usage errors.
 func (f *ClientFlags) Open() (*rest.Client, error) {
 	if f.Timeout <= 0 {

@@ -24,7 +24,7 @@ func (c *Client) Wait(ctx context.Context, done func(ctx context.Context) (ok bo
 			return nil
 		case err == nil:
 			last = missing
-		case isDenied(err):
+		case IsDenied(err):
 			return err
 		case ctx.Err() == nil: // otherwise err only says that the time is up
 			last = err.Error()
@@ -37,7 +37,8 @@ func (c *Client) Wait(ctx context.Context, done func(ctx context.Context) (ok bo
 	}
 }
 
-func isDenied(err error) bool {
+// IsDenied reports whether a gateway has refused the token, so that a retry cannot help.
+func IsDenied(err error) bool {
 	var p *Problem
 	return errors.As(err, &p) && (p.Status == http.StatusUnauthorized || p.Status == http.StatusForbidden)
 }

@@ -53,12 +53,14 @@ func newCheck() *cobra.Command {
 	}
 	flags.Register(cmd)
 	cli.CheckedOutputFlag(cmd, &flags.format)
-	cmd.Flags().BoolVar(&flags.wait, "wait", false, "show the progress until the check ends")
+	cmd.Flags().BoolVar(&flags.wait, "wait", false, "wait until the check ends; --timeout then has no default")
 	cmd.Flags().BoolVar(&flags.status, "status", false, "start nothing: show the running check, or the last one")
 	return cmd
 }
 
 func (f *checkFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client) error {
+	ctx, cancel := f.WaitContext(ctx, cmd)
+	defer cancel()
 	first := c.StartCheck
 	if f.status {
 		first = c.CheckStatus
@@ -99,7 +101,7 @@ func (f *checkFlags) awaitCheck(ctx context.Context, progress io.Writer, c *rest
 	for heard, reported := time.Now(), time.Now(); ; {
 		select {
 		case <-ctx.Done():
-			return nil, errors.New("interrupted; the check continues: kring check --status")
+			return nil, fmt.Errorf("%s; the check continues: kring check --status", waitEndText(ctx))
 		case <-ticker.C:
 		}
 		v, err := cli.CallWithTimeout(ctx, f.Timeout, c.CheckStatus)

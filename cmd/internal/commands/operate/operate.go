@@ -21,7 +21,8 @@ import (
 const operateHelp = `
 
 The command returns once the coordinators have accepted the operation. Copies move afterwards, while requests continue.
---wait shows the progress until the end; if you interrupt it, the operation continues. --dry-run changes nothing: it shows
+--wait shows the progress until the end. If you interrupt it, or a --timeout that you have set passes, the command fails
+and the operation continues. --dry-run changes nothing: it shows
 what would move, why, how long that takes, and each node before and after. It fails if the change cannot finish.`
 
 // operationCommand is a command that starts an operation.
@@ -72,7 +73,7 @@ func (o operationCommand) command() *cobra.Command {
 	cli.CheckedOutputFlag(cmd, &flags.format)
 	f := cmd.Flags()
 	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what would happen")
-	f.BoolVar(&flags.wait, "wait", false, "show the progress until the operation ends")
+	f.BoolVar(&flags.wait, "wait", false, "wait until the operation ends; --timeout then has no default")
 	f.StringVar(&flags.idempotencyKey, "idempotency-key", "", "start only one operation for all runs with this key, such as a UUID")
 	if o.needsConfirmation {
 		f.BoolVarP(&flags.yes, "yes", "y", false, "do not ask for confirmation")
@@ -105,6 +106,8 @@ func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clie
 			return err
 		}
 	}
+	ctx, cancel := f.WaitContext(ctx, cmd)
+	defer cancel()
 	key := cmp.Or(f.idempotencyKey, rand.Text())
 	op, err := cli.CallWithTimeout(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) { return c.StartOperation(ctx, r, key) })
 	if err != nil {

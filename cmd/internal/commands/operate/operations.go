@@ -176,7 +176,7 @@ func newOperationWait() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait ID", Short: "Show the progress of an operation until it ends",
 		Long: `Show the progress of an operation on standard error until it ends. The exit code is 0 if it is done, and 1 if it was
-canceled or has failed.`,
+canceled or has failed. If you set --timeout, the command also fails after that time, and the operation continues.`,
 		Example: "  kring operation wait 812", Args: cli.RangeArgs(1, 1, "ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := operationID(args[0])
@@ -184,6 +184,8 @@ canceled or has failed.`,
 				return err
 			}
 			return flags.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
+				ctx, cancel := flags.WaitContext(ctx, cmd)
+				defer cancel()
 				return flags.reportOperation(ctx, cmd, c, &api.Operation{ID: id})
 			})
 		},

@@ -58,6 +58,8 @@ func newPrimaries() *cobra.Command {
 }
 
 func (f *primariesFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Client, zones []string) (err error) {
+	ctx, stop := f.client.WaitContext(ctx, cmd)
+	defer stop()
 	short, cancel := context.WithTimeout(ctx, f.client.Timeout)
 	defer cancel()
 	now := &api.Primaries{}
@@ -65,9 +67,6 @@ func (f *primariesFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Cl
 		now, err = c.SetPrimaries(short, zones)
 	} else {
 		err = c.JSON(short, api.PrimariesPath, nil, now)
-	}
-	if cmd.Flags().Changed("timeout") {
-		ctx = short
 	}
 	if wanted := slices.Clone(now.Zones); err == nil && f.wait {
 		err = c.Wait(ctx, cli.WithWaitMessages(cmd.ErrOrStderr(), func(ctx context.Context) (bool, string, error) {

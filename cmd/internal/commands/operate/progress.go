@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -73,13 +74,14 @@ func (f *operateFlags) awaitOperation(ctx context.Context, cmd *cobra.Command, c
 	for id := op.ID; ; {
 		now, err := cli.CallWithTimeout(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) { return c.Operation(ctx, id) })
 		switch {
-		case ctx.Err() != nil:
-			b.end()
-			return nil, fmt.Errorf("operation %d continues (to undo it: kring operation cancel %d): %w", id, id, ctx.Err())
 		case err == nil:
 			op = now
 			b.show(op.Whole(), "")
-		case rest.ExitCode(err) == exit.NotFound:
+		case ctx.Err() != nil:
+			b.end()
+			return nil, fmt.Errorf("%s; operation %d continues (to undo it: kring operation cancel %d)",
+				waitEndText(ctx), id, id)
+		case rest.ExitCode(err) == exit.NotFound, rest.IsDenied(err):
 			b.end()
 			return nil, err
 		default:
@@ -97,6 +99,14 @@ func (f *operateFlags) awaitOperation(ctx context.Context, cmd *cobra.Command, c
 		case <-ctx.Done():
 		}
 	}
+}
+
+// waitEndText says why the context of a wait has ended.
+func waitEndText(ctx context.Context) string {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return "--timeout has passed"
+	}
+	return "interrupted"
 }
 
 // progressBar shows an operation's progress.
