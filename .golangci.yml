@@ -130,6 +130,7 @@ linters:
             - github.com/kringdb/kring/ring$
             - github.com/kringdb/kring/ring/ringpb
             - github.com/kringdb/kring/internal/clusterlevel$
+            - github.com/kringdb/kring/internal/removal$
             - github.com/kringdb/kring/internal/role
             - github.com/kringdb/kring/internal/wording
             - github.com/kringdb/kring/internal/machine$

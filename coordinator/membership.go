@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kringdb/kring/internal/removal"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -27,8 +28,7 @@ func (c *Coordinator) registerNode(_ context.Context, req *kringv1.RegisterReque
 		return nil, err
 	}
 	if id := req.GetMember().GetNodeId(); req.GetOnlyReplaces() && c.mapFeed.table().Member(ring.NodeID(id)) == nil {
-		return nil, kverr.Newf(kverr.WrongStore, "node %s was removed from the cluster: stop the process; to join as a new node, "+
-			"delete the data directory and start it again", id)
+		return nil, removal.Refusal(id)
 	}
 	if t := c.mapFeed.table(); !c.fsm.knowsStore(ring.StoreID(req.GetMember().GetStoreId())) {
 		replaced := c.checkDiskReplacement(t, req.GetMember(), time.Now())

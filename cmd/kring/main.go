@@ -30,7 +30,7 @@ You can also set every flag in the environment (--min-insync as KRING_MIN_INSYNC
 override the environment, and the environment overrides the file.
 
 Exit codes: 0 success; 1 failure; 2 wrong usage; 3 not found; 4 precondition failed; 5 outcome unknown (the change may
-or may not have been applied).`
+or may not have been applied); 6 this node was removed.`
 
 const rootExamples = `  kring dev                        a whole cluster on this machine, until Ctrl-C
   kring put greeting hello         store a value

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/internal/removal"
 	"github.com/kringdb/kring/node"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
@@ -21,7 +22,8 @@ import (
 const nodeHelp = `Run a storage node. It stores copies of partitions, is the primary of some of them, and replicates the others. With
 --http, it is a gateway too.
 
-The data directory belongs to the node with this --id and to its cluster. Other nodes and clusters refuse it.`
+The data directory belongs to the node with this --id and to its cluster. Other nodes and clusters refuse it. A node
+that was removed from its cluster exits with 6.`
 
 const nodeExamples = `  kring node --id n1 --data /var/lib/kring/n1
   kring node --id n2 --data /var/lib/kring/n2 --listen 127.0.0.1:7210 \
@@ -73,13 +75,17 @@ func newNode() *cobra.Command {
 				return err
 			}
 			resources.ReserveOffHeap(config.OffHeapBytes())
-			return runMember(cmd, &common, delay, func() (*member.Member, error) {
+			err = runMember(cmd, &common, delay, func() (*member.Member, error) {
 				config.Zone, config.ZoneError = zone.resolveZone(cmd.Context(), config.Data, common.Logger)
 				if config.HTTP != nil {
 					config.HTTP.Zone, _ = ring.SplitZone(config.Zone)
 				}
 				return member.NewNode(config)
 			})
+			if removal.IsRefusal(err) {
+				return exit.With(exit.Removed, err)
+			}
+			return err
 		},
 	}
 	flags.register(cmd, nodeGossip)

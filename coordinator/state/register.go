@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kringdb/kring/internal/removal"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -82,8 +83,7 @@ func (s *State) admitMember(index uint64, now int64, c *kringv1.RegisterMemberCo
 
 func (r retiredStore) refusalError(id ring.StoreID) error {
 	if r.removed {
-		return kverr.Newf(kverr.WrongStore, "node %s was removed from the cluster, and this data directory (store %x) with it: stop the "+
-			"process; to join as a new node, delete the data directory and start it again", r.node, uint64(id))
+		return removal.Refusal(string(r.node))
 	}
 	return kverr.Newf(kverr.WrongStore, "this data directory (store %x) was node %s's until another one replaced it, and lacks "+
 		"later writes: start the node with its present directory, or empty this one", uint64(id), r.node)

@@ -14,6 +14,7 @@ const (
 	NotFound           = 3
 	PreconditionFailed = 4
 	OutcomeUnknown     = 5 // the mutation may have been applied, or may still be
+	Removed            = 6 // an operator has removed this node, so a supervisor must not start it again
 )
 
 // codedError is an error with the exit code for the process.
