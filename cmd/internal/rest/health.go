@@ -3,6 +3,8 @@ package rest
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -69,12 +71,49 @@ func onlySidelined(c *api.Cluster) bool {
 		!slices.ContainsFunc(c.NodeProblems, func(n api.NodeProblem) bool { return n.Kind != "sidelined" && n.Copies+n.JoiningCopies > 0 })
 }
 
-// StableHealthCheck returns a check for Wait. It is ok once every call of Health was ok for duration. A node that has
-// just stopped counts as healthy for a moment. A duration of at least a second detects it.
-func (c *Client) StableHealthCheck(duration time.Duration) func(ctx context.Context) (ok bool, missing string, err error) {
-	var since time.Time
+// Condition is a check for Wait. If it is not ok, missing says why.
+type Condition = func(ctx context.Context) (ok bool, missing string, err error)
+
+// All returns a condition that checks the conditions in order, and reports the first that does not hold.
+func All(conditions ...Condition) Condition {
 	return func(ctx context.Context) (bool, string, error) {
-		ok, missing, err := c.Health(ctx)
+		for _, condition := range conditions {
+			if ok, missing, err := condition(ctx); !ok || err != nil {
+				return false, missing, err
+			}
+		}
+		return true, "", nil
+	}
+}
+
+// GatewaysReady checks that each of several addresses has a gateway that is ready. Other requests pass over a gateway
+// that is down, and the cluster forgets one that has stopped. A proxy that hides /readyz counts as ready.
+func (c *Client) GatewaysReady(ctx context.Context) (ok bool, missing string, err error) {
+	if len(c.addresses) == 1 { // all other requests go there
+		return true, "", nil
+	}
+	isReady := func(base *url.URL) bool {
+		probe, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+		status := c.readiness(probe, base)
+		return status != 0 && status < http.StatusInternalServerError
+	}
+	for _, bases := range c.addresses {
+		if !slices.ContainsFunc(bases, isReady) {
+			missing = fmt.Sprintf("the gateway at %s is not ready: start it, or take it out of --addr", bases[0].Host)
+			return false, missing, ctx.Err()
+		}
+	}
+	return true, "", nil
+}
+
+// StableHealthCheck returns a check for Wait. It is ok once Health and the further conditions have held for duration. A
+// node that has just stopped counts as healthy for a moment. A duration of at least a second detects it.
+func (c *Client) StableHealthCheck(duration time.Duration, further ...Condition) Condition {
+	var since time.Time
+	check := All(c.Health, All(further...))
+	return func(ctx context.Context) (bool, string, error) {
+		ok, missing, err := check(ctx)
 		if !ok || err != nil {
 			since = time.Time{}
 			return false, missing, err

@@ -38,6 +38,7 @@ const (
 // Client sends requests to the first gateway of several that can serve them.
 type Client struct {
 	baseURLs   []*url.URL
+	addresses  [][]*url.URL       // baseURLs by the address that they come from; one without a port has two
 	preference *gatewayPreference // nil: there is one address
 	http       *http.Client
 	token      string // sent over HTTPS, and over plain connections to this machine
@@ -105,6 +106,9 @@ func NewWithOptions(addresses []string, o Options) (*Client, error) {
 		}
 		if len(c.baseURLs) > 0 && len(bases) > 0 {
 			c.preference = &gatewayPreference{}
+		}
+		if len(bases) > 0 {
+			c.addresses = append(c.addresses, bases)
 		}
 		c.baseURLs = append(c.baseURLs, bases...)
 	}
