@@ -6,6 +6,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/testkit/await"
@@ -164,4 +165,31 @@ func TestDamagedSnapshot(t *testing.T) {
 	require.Zero(t, got.Keys)
 	_, err = cl.Put(t.Context(), []byte("k"), []byte("v"))
 	require.NoError(t, err, "this disk is as well as before")
+}
+
+// hastyJoiner ends its stream when it has the last chunk, before the sender's call returns.
+type hastyJoiner struct {
+	grpc.ServerStream
+	context func() context.Context
+	end     context.CancelFunc
+}
+
+func (j *hastyJoiner) Context() context.Context { return j.context() }
+
+func (j *hastyJoiner) Send(chunk *kringv1.SnapshotChunk) error {
+	if chunk.Last {
+		j.end()
+	}
+	return nil
+}
+
+func TestFinishedSnapshotIsNotCanceled(t *testing.T) {
+	_, source, _, req := asking(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	joiner := &hastyJoiner{context: func() context.Context { return ctx }, end: cancel}
+	require.NoError(t, source.node.Snapshot(req, joiner))
+	var sent dto.Metric
+	require.NoError(t, source.node.metrics.snapshots.WithLabelValues("out", "ok").Write(&sent))
+	require.EqualValues(t, 1, sent.GetCounter().GetValue())
 }

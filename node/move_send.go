@@ -66,6 +66,7 @@ type outgoingSnapshot struct {
 	stream    grpc.ServerStreamingServer[kringv1.SnapshotChunk]
 
 	fixedCostCharged bool                                     // movecost.OverheadBytes is counted
+	sendsLastChunk   atomic.Bool                              // set before that chunk can reach the joiner
 	tracking         atomic.Pointer[account.OutgoingSnapshot] // nil until the snapshot is open
 
 	mu             sync.Mutex
@@ -90,6 +91,9 @@ func (o *outgoingSnapshot) awaitCompletion(done <-chan error) error {
 		case <-abandoned:
 			return kverr.Retry(kverr.Unavailable, abandonedMoveRetryDelay, "the snapshot keeps too much of the sender's disk")
 		case <-o.stream.Context().Done():
+			if o.sendsLastChunk.Load() { // a joiner ends the stream as soon as it has that chunk
+				return <-done
+			}
 			return kverr.New(kverr.Canceled, "the joiner went away")
 		case now := <-ticker.C:
 			o.mu.Lock()
@@ -204,6 +208,7 @@ func (o *outgoingSnapshot) sendRateLimited(chunk *kringv1.SnapshotChunk) error {
 }
 
 func (o *outgoingSnapshot) sendNow(chunk *kringv1.SnapshotChunk, size int) error {
+	o.sendsLastChunk.Store(chunk.Last)
 	if err := o.stream.Send(chunk); err != nil {
 		return kverr.FromGRPC(err)
 	}
