@@ -110,7 +110,7 @@ type Count struct {
 	Expected uint32 `json:"expected,omitempty"` // set while the cluster forms
 }
 
-// PartitionCounts counts a partition under its worst problem. The counts are nil if no coordinator answered.
+// PartitionCounts counts a partition under its worst problem. The counts are nil if no leader answered.
 type PartitionCounts struct {
 	Total           int  `json:"total"`
 	UnderReplicated *int `json:"under_replicated,omitempty"`
@@ -222,7 +222,7 @@ type Report struct {
 	StandbyCopies      int       `json:"standby_copies,omitempty"` // those of JoiningCopies that follow the log, and could serve at once
 	ClockSkewMillis    int64     `json:"clock_skew_ms"`
 	TableVersion       uint64    `json:"table_version"`
-	Load               *Load     `json:"load,omitempty"`
+	Load               *Load     `json:"load,omitempty"` // nil: not known, as for a node that is down
 }
 
 // Load is the load that a node reported.

@@ -13,6 +13,7 @@ const silentAfterMillis = 3000
 // answers. c may be nil. The label is the first of these that applies:
 //
 //   - "down"
+//   - "unknown": no leader answers; the gateway sets this label before
 //   - "leaving": the node is stopping
 //   - "suspect": it sent no heartbeat for too long, and may be down
 //   - "full": its disk is full, so its partitions continue without it

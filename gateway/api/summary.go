@@ -11,7 +11,7 @@ func (c *Cluster) Summary() string {
 	case !c.CoordinatorsReachable:
 		return "no coordinator answers: " + c.CoordinatorsError
 	case c.Health == "unknown" && c.WaitingFor != "":
-		return "unknown: " + c.WaitingFor
+		return "unknown: no leading coordinator answers; waiting for " + c.WaitingFor
 	case !c.Formed:
 		if c.WaitingFor == "" {
 			return "forming"

@@ -198,7 +198,8 @@ func TestSummary(t *testing.T) {
 	c.Partitions.Leaderless = &n
 	require.Equal(t, "partial: 3 partitions leaderless, 1 of 3 nodes down", c.Summary())
 	require.Equal(t, "forming, waiting for x", (&api.Cluster{CoordinatorsReachable: true, WaitingFor: "x"}).Summary())
-	require.Equal(t, "unknown: nobody leads", (&api.Cluster{CoordinatorsReachable: true, Formed: true, Health: "unknown", WaitingFor: "nobody leads"}).Summary())
+	require.Equal(t, "unknown: no leading coordinator answers; waiting for a leader",
+		(&api.Cluster{CoordinatorsReachable: true, Formed: true, Health: "unknown", WaitingFor: "a leader"}).Summary())
 	require.Equal(t, "no coordinator answers: x", (&api.Cluster{CoordinatorsError: "x"}).Summary())
 }
 

@@ -21,10 +21,16 @@ func headerLines(s *Snapshot, o *Options) []line {
 		return lines
 	}
 	lines = append(append(lines, noticeLines(s, o)...), membersLine(s, o), clientsLine(s, o), movesLine(s, o))
-	if r := s.Rebalance.Value; r != nil && r.LimitedBy != "" {
+	if r := s.Rebalance.Value; s.knowsMoves() && r.LimitedBy != "" {
 		lines = append(lines, append(headerLabel(""), span{"Limited by " + sanitize(r.LimitedBy), accent}).truncate(o.Width))
 	}
 	return append(lines, balanceLine(s, o))
+}
+
+// knowsMoves reports whether the figures of moves and clients are as new as the title. If no gateway answers, the title
+// gives the age of the whole screen.
+func (s *Snapshot) knowsMoves() bool {
+	return s.Rebalance.Value != nil && (s.Rebalance.Error == "" || s.allGatewaysDown())
 }
 
 // headerLabel returns the label of a header line.
@@ -79,7 +85,11 @@ func titleLines(s *Snapshot, o *Options) []line {
 
 func membersLine(s *Snapshot, o *Options) line {
 	c := s.Cluster.Value
-	all := []line{append(headerLabel("nodes"), span{text: countText(c.Nodes)}), styledLine(normal, coordinatorsText(s))}
+	nodes := countText(c.Nodes)
+	if c.Health == api.HealthUnknown {
+		nodes = "not known"
+	}
+	all := []line{append(headerLabel("nodes"), span{text: nodes}), styledLine(normal, coordinatorsText(s))}
 	if c.Gateways != nil {
 		all = append(all, styledLine(normal, fmt.Sprintf("gateways %d", *c.Gateways)))
 	}
@@ -142,8 +152,8 @@ func coordinatorsText(s *Snapshot) string {
 func clientsLine(s *Snapshot, o *Options) line {
 	r := s.Rebalance.Value
 	name := headerLabel("clients")
-	if r == nil {
-		return append(name, noDataLine(s.Rebalance.Error)...)
+	if !s.knowsMoves() {
+		return append(name, noDataLine(s.Rebalance.Error)...).truncate(o.Width)
 	}
 	c := &r.Clients
 	all := []line{append(name, span{text: output.Rate(c.RequestsPerSecond) + " req/s"})}
@@ -187,8 +197,8 @@ func clientsLine(s *Snapshot, o *Options) line {
 func movesLine(s *Snapshot, o *Options) line {
 	r := s.Rebalance.Value
 	name := headerLabel("moves")
-	if r == nil {
-		return append(name, noDataLine(s.Rebalance.Error)...)
+	if !s.knowsMoves() {
+		return append(name, noDataLine(s.Rebalance.Error)...).truncate(o.Width)
 	}
 	var paused line
 	if r.Settings.Paused {

@@ -200,6 +200,7 @@ func Cluster(c *kringv1.GetClusterResponse) api.Cluster {
 	// many coordinators it expects, the cluster is forming. Otherwise the health is unknown.
 	if !led && (v.Formed || c.GetExpectedCoordinators() == 0) {
 		v.Health = api.HealthUnknown
+		v.Gateways, v.Partitions = nil, api.PartitionCounts{Total: v.Partitions.Total}
 	}
 	return v
 }

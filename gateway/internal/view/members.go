@@ -1,6 +1,7 @@
 package view
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
@@ -8,6 +9,9 @@ import (
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
 )
+
+// maxLoadAgeMillis is the age of a node's last heartbeat from which its load is unknown.
+const maxLoadAgeMillis = 3000
 
 // LabeledMembers returns the members with the labels of the nodes. cluster comes from the same answer.
 func LabeledMembers(c *kringv1.GetClusterResponse, cluster *api.Cluster) api.Members {
@@ -31,6 +35,13 @@ func Members(c *kringv1.GetClusterResponse) api.Members {
 	for _, n := range c.GetNodes() {
 		node := viewNode(n)
 		node.Amounts = amounts[node.Node]
+		silent := node.Report.HeartbeatMillisAgo > maxLoadAgeMillis
+		if node.IsDown() || silent || lacksLeader(c) {
+			node.Report.Load, node.Amounts = nil, nil
+		}
+		if lacksLeader(c) {
+			markUnknown(&node)
+		}
 		v.Nodes = append(v.Nodes, node)
 	}
 	for _, m := range c.GetGateways() {
@@ -40,6 +51,18 @@ func Members(c *kringv1.GetClusterResponse) api.Members {
 		})
 	}
 	return v
+}
+
+// lacksLeader reports whether c comes from a coordinator that does not lead, and so receives no heartbeats.
+func lacksLeader(c *kringv1.GetClusterResponse) bool {
+	return len(c.GetCoordinators()) > 0 && !slices.ContainsFunc(c.GetCoordinators(), (*kringv1.CoordinatorInfo).GetLeader)
+}
+
+// markUnknown labels a node that no leader watches. One that is down stays so, because only a leader can let it return.
+func markUnknown(n *api.Node) {
+	if !n.IsDown() {
+		n.Label = "unknown"
+	}
 }
 
 func viewNearReads(r *kringv1.NearReads) *api.NearReads {
@@ -101,6 +124,7 @@ func MembersOfTable(t *ring.Table, unreachable error) api.Members {
 	for i := range t.Members {
 		m := &t.Members[i]
 		v.Nodes = append(v.Nodes, api.Node{Member: Member(m), Primaries: primaries[m.Node], Copies: copies[m.Node]})
+		markUnknown(&v.Nodes[i])
 	}
 	v.Describe(nil)
 	return v

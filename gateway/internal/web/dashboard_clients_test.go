@@ -88,6 +88,25 @@ func TestPageComparesWithTheSecondsBeforeAChange(t *testing.T) {
 	require.Equal(t, "Clients: not known yet", line(`state.rebalance.clients = { unknown: true }`))
 }
 
+func TestPageShowsWhatIsNotKnown(t *testing.T) {
+	slowtest.Mark(t)
+	h, p := start(t), browser.Open(t)
+	h.twin.Info = nil
+	p.Navigate("http://" + h.address)
+	p.UntilText("#panel", "Not known: no leading coordinator answers.")
+	require.Contains(t, p.Text("#panel"), "unknown")
+	var text string
+	p.Eval(`Promise.all(['feed', 'changes', 'nodes'].map(name => import('/dashboard/' + name + '.js')))
+		.then(([{ state }, { operations }, { figures }]) => import('/dashboard/dom.js').then(({ fill }) => {
+			state.operations = state.rebalance = null
+			const into = document.createElement('div')
+			fill(into, operations({}), figures())
+			return into.textContent
+		}))`, &text)
+	require.Contains(t, text, "OperationsNot known.")
+	require.Contains(t, text, "Moves–")
+}
+
 func TestLongTextsLeaveRoomForANodesName(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)

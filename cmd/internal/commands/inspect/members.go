@@ -20,7 +20,10 @@ The coordinators decide whether a node is up or down. A "suspect" node is late w
 down soon; a "leaving" one is shutting down cleanly. No request waits for a "sidelined" one, or one that is "full". A
 "drained" node has given all its copies away. COPIES counts in-sync copies, and those of a sidelined node; the number
 after + counts those that are catching up. The copies of a node that is down or full are "waiting". If the cluster has
-groups, GROUP shows which nodes share their partitions.`
+groups, GROUP shows which nodes share their partitions.
+
+A ? stands for what is not known, such as the load of a node that is down. Without a leading coordinator, the state of the
+nodes is "unknown" too.`
 
 func newMembers() *cobra.Command {
 	return cli.GetCommand[api.Members]{
@@ -54,11 +57,7 @@ func printMembers(w io.Writer, m *api.Members) error {
 	for i := range m.Nodes {
 		n := &m.Nodes[i]
 		row := []string{n.Node, "node", n.Address, nodeState(n), n.Zone, copiesText(n), strconv.Itoa(n.Primaries)}
-		if n.Report != nil && n.Report.Load != nil {
-			l := n.Report.Load
-			row = append(row, fmt.Sprintf("%.0f", l.ReadsPerSecond), fmt.Sprintf("%.0f", l.WritesPerSecond),
-				output.Size(l.BytesOnDisk))
-		}
+		row = append(row, loadCells(n)...)
 		rows = append(rows, withGroup(row, output.Group(n.Group)))
 	}
 	for _, g := range m.Gateways {
@@ -69,11 +68,33 @@ func printMembers(w io.Writer, m *api.Members) error {
 		rows = append(rows, []string{g.ID, "gateway", g.Address, state})
 	}
 	header := withGroup([]string{"ID", "ROLE", "ADDRESS", "STATE", "ZONE", "COPIES", "LEADS", "READS/S", "WRITES/S", "DISK"}, "GROUP")
-	if err := output.WriteTable(w, header, rows); err != nil || m.CoordinatorsReachable {
+	if err := output.WriteTable(w, header, rows); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(w, "\nNo coordinator answers (%s): this is the last state that the gateway knows.\n", m.CoordinatorsError)
+	var note string
+	switch {
+	case !m.CoordinatorsReachable:
+		note = fmt.Sprintf("\nNo coordinator answers (%s): this is the last state that the gateway knows.\n",
+			m.CoordinatorsError)
+	case !slices.ContainsFunc(m.Coordinators, func(c api.Coordinator) bool { return c.Leader }):
+		note = "\nNo leading coordinator answers: the gateways are not known, and the list of nodes may be outdated.\n"
+	}
+	_, err := io.WriteString(w, note)
 	return err
+}
+
+// unknown is the cell for a value that is not known.
+const unknown = "?"
+
+// loadCells returns the reads, the writes and the used disk space of a node.
+func loadCells(n *api.Node) []string {
+	if n.Report == nil || n.Report.Load == nil {
+		return []string{unknown, unknown, unknown}
+	}
+	l := n.Report.Load
+	return []string{
+		fmt.Sprintf("%.0f", l.ReadsPerSecond), fmt.Sprintf("%.0f", l.WritesPerSecond), output.Size(l.BytesOnDisk),
+	}
 }
 
 // nodeState returns the node's label, and whether it avoids primaries.

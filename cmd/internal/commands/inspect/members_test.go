@@ -26,3 +26,15 @@ func TestMembersShowGroupsAndSidelinedCopies(t *testing.T) {
 	require.Contains(t, printed(), "ZONE GROUP COPIES")
 	require.Contains(t, printed(), "sidelined a 7 1024 sidelined (24 behind) 0")
 }
+
+func TestTablesShowWhatIsNotKnown(t *testing.T) {
+	var b strings.Builder
+	require.NoError(t, printMembers(&b, &api.Members{
+		CoordinatorsReachable: true, Nodes: []api.Node{{Member: api.Member{Node: "n2"}, Label: "unknown", Copies: 4}},
+	}))
+	require.Regexp(t, `n2 +node +unknown +4 +0 +\? +\? +\?`, b.String())
+	require.Contains(t, b.String(), "No leading coordinator answers")
+
+	require.NoError(t, printStatus(&b, &api.Cluster{Health: api.HealthUnknown, Nodes: api.Count{Total: 3, Up: 3}}))
+	require.Regexp(t, `nodes +not known\ngateways +not known`, b.String())
+}

@@ -29,7 +29,7 @@ const statusHelp = `Show the health of the cluster, what is wrong, and what help
              there is a "problem"
   partial    some partitions do not serve
   forming    the cluster waits for its first members
-  unknown    no coordinator answers; reads and writes continue
+  unknown    no leading coordinator answers; reads and writes continue
 
 Nodes with problems are down, "suspect" (late with heartbeats, perhaps down), "leaving" (shutting down cleanly),
 "sidelined" (slow, so no request waits for it), "full" (out of disk space, so writes continue without it) or "joining" (catching
@@ -86,8 +86,14 @@ func printStatus(w io.Writer, c *api.Cluster, more ...[]string) error {
 	if c.Coordinators != nil {
 		add("coordinators", "%s", countText(*c.Coordinators))
 	}
-	add("nodes", "%s", countText(c.Nodes))
-	if c.Gateways != nil {
+	if c.Health == api.HealthUnknown {
+		add("nodes", "not known")
+	} else {
+		add("nodes", "%s", countText(c.Nodes))
+	}
+	if c.Gateways == nil {
+		add("gateways", "not known")
+	} else {
 		add("gateways", "%d", *c.Gateways)
 	}
 	if c.Formed {

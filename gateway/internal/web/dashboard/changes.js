@@ -70,7 +70,7 @@ function clients(open) {
 export function operations({ change }) {
   const listed = changes(state).slice(0, 50)
   return h('section', { key: 'operations', class: 'card operations' }, h('header', {}, h('h2', {}, 'Operations')),
-    !listed.length && h('p', { class: 'muted' }, 'None yet. Add a node to start one.'), h('ul', {}, listed.map(c => operation(c, change))))
+    !listed.length && h('p', { class: 'muted' }, state.operations ? 'None yet. Add a node to start one.' : 'Not known.'), h('ul', {}, listed.map(c => operation(c, change))))
 }
 
 /** @param {import('./account.js').Change} c */
@@ -105,5 +105,5 @@ export function events(few) {
   return h('section', { class: 'card events' },
     h('header', {}, h('h2', {}, 'Events'), few && h('a', { href: '#/activity' }, 'All activity')),
     listed.length ? h('ol', {}, listed.map(e => h('li', { key: e.id, class: e.type }, h('time', { datetime: e.time }, moment(e.time)),
-      h('span', {}, e.type === 'steps' ? `${count(e.steps, 'partition change')} since ${moment(e.from)}` : e.text)))) : h('p', { class: 'muted' }, 'None yet.'))
+      h('span', {}, e.type === 'steps' ? `${count(e.steps, 'partition change')} since ${moment(e.from)}` : e.text)))) : h('p', { class: 'muted' }, state.operations ? 'None yet.' : 'Not known.'))
 }

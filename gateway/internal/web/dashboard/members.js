@@ -13,12 +13,13 @@ export function members() {
     ...coordinators.map(c => ({ id: c.id, key: `c ${c.id}`, role: c.leader ? 'leading coordinator' : 'coordinator', up: c.alive, started: c.started })),
     ...gateways.map(g => ({ id: g.id, key: `g ${g.id}`, role: 'gateway', up: !g.silent, started: g.started, address: g.address })),
   ]
-  if (!all.length) return null
+  if (!state.members) return null
   const order = new Map(inOrder(all.map(m => m.id)).map((id, i) => [id, i]))
   all.sort((a, b) => Number(a.up) - Number(b.up) || a.key.charCodeAt(0) - b.key.charCodeAt(0) || (order.get(a.id) ?? 0) - (order.get(b.id) ?? 0))
   const open = m => m.address && m.address !== location.host ? h('a', { href: `${location.protocol}//${m.address}/` }, m.id) : m.id
   return h('section', { class: 'card members' },
     h('header', {}, h('h2', {}, 'Coordinators and gateways')),
+    !coordinators.some(c => c.leader) && h('p', { class: 'muted' }, 'Not known: no leading coordinator answers.'),
     h('ul', {}, all.slice(0, MOST).map(m => h('li', { key: m.key }, h('b', {}, open(m)), h('span', {}, ` ${m.role}`),
       m.up ? m.started && h('span', {}, `, up ${span(now() - Date.parse(m.started))}`) : h('em', { class: 'down' }, 'not responding')))),
     all.length > MOST && h('p', { class: 'foot muted' }, `and ${count(all.length - MOST, 'other')}`))

@@ -28,7 +28,7 @@ export function figures() {
     figure('Requests', c ? short(c.requests_per_second) : '–', '/s',
       c && c.errors_per_second > 0 ? h('p', { class: 'errors' }, errors(c.errors_per_second)) : line('requests')),
     figure('Latency, p99', c?.p99_us ? latency(c.p99_us) : '–', '', line('p99')),
-    figure('Moves', r?.moves_left ? bytes(r.bytes_per_second) : 'none', r?.moves_left ? '/s' : '', line('moving')),
+    figure('Moves', r?.moves_left ? bytes(r.bytes_per_second) : r ? 'none' : '–', r?.moves_left ? '/s' : '', line('moving')),
     peak('Busiest node', balance?.busiest?.ratio, balance ? 'low load' : '–'), peak('Fullest node', fullest, '–'))
 }
 
