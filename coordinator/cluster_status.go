@@ -82,6 +82,7 @@ func (c *Coordinator) buildClusterStatus(leader string) (*kringv1.GetClusterResp
 		OutAfterMillis: uint64(c.cfg.OutAfter.Milliseconds()), Identities: memberIdentities(c.cfg.Gossip.Members()),
 		Clashes: duplicateIDsToProto(c.cfg.Gossip.Clashes()), Sidelining: currentSidelines(s),
 	}
+	addVersions(resp, c.cfg.Gossip.Members())
 	if leader != "" {
 		resp.Level, resp.Balance = c.levelStatus(s.Table, now), healthStatus.balance
 		resp.Backups, resp.Standby = redactedBackupNotes(c.fsm.backupNotes()), redactedStandbyNote(s)
@@ -90,6 +91,34 @@ func (c *Coordinator) buildClusterStatus(leader string) (*kringv1.GetClusterResp
 		c.adjustStatusForRestore(resp)
 	}
 	return resp, nil
+}
+
+// addVersions adds the versions of the members that run. One that is down may return with any version.
+func addVersions(resp *kringv1.GetClusterResponse, members []gossip.Member) {
+	type key struct {
+		role gossip.Role
+		id   string
+	}
+	byKey := make(map[key]gossip.Member, len(members))
+	for _, m := range members {
+		if !m.Alive {
+			m.Version = ""
+		}
+		byKey[key{m.Role, m.ID}] = m
+	}
+	lookup := func(role gossip.Role, id string) (gossip.Member, bool) {
+		m, known := byKey[key{role, id}]
+		return m, known
+	}
+	for _, info := range resp.GetCoordinators() {
+		info.Version = byKey[key{gossip.RoleCoordinator, info.GetId()}].Version
+	}
+	for _, info := range resp.GetNodes() {
+		info.Version = byKey[key{gossip.RoleNode, info.GetMember().GetNodeId()}].Version
+	}
+	for _, info := range resp.GetGateways() {
+		info.Version = gatewayProcess(lookup, info.GetId()).Version
+	}
 }
 
 // adjustStatusForRestore corrects resp while restored coordinators wait for the nodes. Their partition map may be old, and the

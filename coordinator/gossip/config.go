@@ -59,7 +59,8 @@ const (
 )
 
 const (
-	maxNameBytes = 128 // limit for an ID and for the cluster's name
+	maxVersionRunes = 32  // a longer version is cut, because the metadata has little room
+	maxNameBytes    = 128 // limit for an ID and for the cluster's name
 )
 
 // With these settings, gossip detected the death of one of five members in 1.2 s and tolerated pauses of 1 s. Several
@@ -118,6 +119,7 @@ type Config struct {
 	Keys                   [][]byte
 	AcceptPlain, SendPlain bool
 	Identity               uint64 // digest of the member's identity file; 0: it has none
+	Version                string // of the program, for operators
 	Logger                 *slog.Logger
 
 	resolver func(ctx context.Context, address string) ([]string, error) // nil: the system's; tests replace it

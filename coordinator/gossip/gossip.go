@@ -77,6 +77,7 @@ func New(config Config) (*Gossip, error) {
 		BootId: binary.BigEndian.Uint64(boot[:]), BootCount: config.Boot, StartedUnixMillis: wallclock.UnixNano(time.Now()) / int64(time.Millisecond),
 		GrpcAddress: config.GRPCAddress, RaftAddress: config.RaftAddress, NewestLevel: ring.NewestLevel,
 		Identity: config.Identity, Cluster: clusterDigest(config.ClusterID),
+		Version: fmt.Sprintf("%.*s", maxVersionRunes, config.Version),
 	}
 	// Check the size with the largest values, so that no later change can exceed the limit.
 	largest := proto.CloneOf(meta)

@@ -30,6 +30,7 @@ type Member struct {
 	Founding    string    // fresh coordinators: the settings for a new cluster; see kringv1.GossipMeta
 	NewestLevel uint32    // the highest cluster level that it supports
 	Identity    uint64    // digest of its identity file; 0: it has none
+	Version     string    // of the program; empty: its release sends none
 	Stop        Stop
 	// HasCluster says that it belongs to a cluster. It is false for a new member, and for one of the first release.
 	HasCluster bool
@@ -82,7 +83,7 @@ func decodeMember(n *memberlist.Node) (Member, error) {
 		GRPCAddress: meta.GetGrpcAddress(), RaftAddress: meta.GetRaftAddress(),
 		Disk: Disk(meta.GetDisk()), FreshSeen: meta.GetFreshSeen(), NewestLevel: meta.GetNewestLevel(),
 		Identity: meta.GetIdentity(), Stop: Stop(meta.GetStop()), HasCluster: meta.GetCluster() != 0, clusterDigest: meta.GetCluster(),
-		Founding: meta.GetFounding(),
+		Founding: meta.GetFounding(), Version: meta.GetVersion(),
 	}, nil
 }
 

@@ -163,7 +163,8 @@ type Coordinator struct {
 	Alive        bool   `json:"alive"`
 	AppliedIndex uint64 `json:"applied_index"`
 
-	Started time.Time `json:"started,omitzero"` // start of the process
+	Started time.Time `json:"started,omitzero"`  // start of the process
+	Version string    `json:"version,omitempty"` // of the running program; empty: not known
 }
 
 // Gateway is one gateway.
@@ -173,7 +174,8 @@ type Gateway struct {
 	HeartbeatMillisAgo uint64 `json:"heartbeat_ms_ago"`
 	Silent             bool   `json:"silent,omitempty"` // it does not respond: see Members.Describe
 
-	Started time.Time `json:"started,omitzero"` // start of the process
+	Started time.Time `json:"started,omitzero"`  // start of the process
+	Version string    `json:"version,omitempty"` // of the running program; empty: not known
 
 	NearReads *NearReads `json:"near_reads,omitempty"` // nil: the gateway has no zone
 }
@@ -212,7 +214,8 @@ type Node struct {
 // Report is what the coordinators know of a node beyond the partition map.
 type Report struct {
 	StateSince         time.Time `json:"state_since"`
-	Started            time.Time `json:"started,omitzero"` // start of the process
+	Started            time.Time `json:"started,omitzero"`  // start of the process
+	Version            string    `json:"version,omitempty"` // of the running program; empty: not known
 	HeartbeatMillisAgo uint64    `json:"heartbeat_ms_ago"`
 	GossipAlive        bool      `json:"gossip_alive"`
 	Down               *bool     `json:"down,omitempty"` // use Node.IsDown

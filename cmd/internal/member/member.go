@@ -163,7 +163,7 @@ func (m *Member) joinGossip(c *CommonConfig, role gossip.Role, g gossip.Config) 
 		return fmt.Errorf("gossip: %w", err)
 	}
 	m.role = role
-	g.ClusterName, g.ID, g.Role = c.ClusterName, c.ID, role
+	g.ClusterName, g.ID, g.Role, g.Version = c.ClusterName, c.ID, role, c.Process.Version
 	g.BindAddr, g.AdvertiseAddr, g.Join, g.Logger = c.Gossip, c.AdvertiseGossip, c.Join, c.Logger
 	if bound := netip.MustParseAddrPort(c.Gossip); g.AdvertiseAddr == "" && bound.Addr().Unmap().IsUnspecified() {
 		ip, err := m.localIP()

@@ -28,7 +28,7 @@ func Members(c *kringv1.GetClusterResponse) api.Members {
 	for _, m := range c.GetCoordinators() {
 		v.Coordinators = append(v.Coordinators, api.Coordinator{
 			ID: m.GetId(), Address: m.GetAddress(), Leader: m.GetLeader(), Alive: m.GetAlive(), AppliedIndex: m.GetAppliedIndex(),
-			Started: timeOf(m.GetStartedUnixMillis()),
+			Started: timeOf(m.GetStartedUnixMillis()), Version: m.GetVersion(),
 		})
 	}
 	amounts := amountsByNode(c.GetBalance())
@@ -47,7 +47,7 @@ func Members(c *kringv1.GetClusterResponse) api.Members {
 	for _, m := range c.GetGateways() {
 		v.Gateways = append(v.Gateways, api.Gateway{
 			ID: m.GetId(), Address: m.GetHttpAddress(), HeartbeatMillisAgo: m.GetLastHeartbeatMillisAgo(), Started: timeOf(m.GetStartedUnixMillis()),
-			NearReads: viewNearReads(m.GetNearReads()),
+			NearReads: viewNearReads(m.GetNearReads()), Version: m.GetVersion(),
 		})
 	}
 	return v
@@ -55,7 +55,8 @@ func Members(c *kringv1.GetClusterResponse) api.Members {
 
 // lacksLeader reports whether c comes from a coordinator that does not lead, and so receives no heartbeats.
 func lacksLeader(c *kringv1.GetClusterResponse) bool {
-	return len(c.GetCoordinators()) > 0 && !slices.ContainsFunc(c.GetCoordinators(), (*kringv1.CoordinatorInfo).GetLeader)
+	all := c.GetCoordinators()
+	return len(all) > 0 && !slices.ContainsFunc(all, (*kringv1.CoordinatorInfo).GetLeader)
 }
 
 // markUnknown labels a node that no leader watches. One that is down stays so, because only a leader can let it return.
@@ -80,6 +81,7 @@ func viewNode(n *kringv1.NodeInfo) api.Node {
 		Report: &api.Report{
 			StateSince:         time.UnixMilli(n.GetStateSinceUnixMillis()).UTC(),
 			Started:            timeOf(n.GetStartedUnixMillis()),
+			Version:            n.GetVersion(),
 			HeartbeatMillisAgo: n.GetLastHeartbeatMillisAgo(), GossipAlive: n.GetGossipAlive(),
 			Down: n.Down, Suspect: n.GetSuspect(), Leaving: n.GetLeaving(), JoiningCopies: int(n.GetJoining()), StandbyCopies: int(n.GetStandingBy()),
 			ClockSkewMillis: n.GetClockSkewMillis(), TableVersion: n.GetTableVersion(),

@@ -2073,6 +2073,7 @@ type CoordinatorInfo struct {
 	AppliedIndex      uint64                 `protobuf:"varint,5,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	StartedUnixMillis int64                  `protobuf:"varint,6,opt,name=started_unix_millis,json=startedUnixMillis,proto3" json:"started_unix_millis,omitempty"` // of the process, by its own clock; 0: not known
 	NewestLevel       uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                    // as in RegisterRequest
+	Version           string                 `protobuf:"bytes,40,opt,name=version,proto3" json:"version,omitempty"`                                                // of the running program; empty: not known
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2156,6 +2157,13 @@ func (x *CoordinatorInfo) GetNewestLevel() uint32 {
 	return 0
 }
 
+func (x *CoordinatorInfo) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
 type NodeInfo struct {
 	state                  protoimpl.MessageState `protogen:"open.v1"`
 	Member                 *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
@@ -2174,6 +2182,7 @@ type NodeInfo struct {
 	Down                   *bool                  `protobuf:"varint,15,opt,name=down,proto3,oneof" json:"down,omitempty"`                                                // it has failed, whether or not it drains; then state_since_unix_millis says when.
 	StartedUnixMillis      int64                  `protobuf:"varint,13,opt,name=started_unix_millis,json=startedUnixMillis,proto3" json:"started_unix_millis,omitempty"` // of the process, by its own clock; 0: not known
 	NewestLevel            uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                     // as in RegisterRequest
+	Version                string                 `protobuf:"bytes,40,opt,name=version,proto3" json:"version,omitempty"`                                                 // of the running program; empty: not known
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -2320,6 +2329,13 @@ func (x *NodeInfo) GetNewestLevel() uint32 {
 	return 0
 }
 
+func (x *NodeInfo) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
 type GatewayInfo struct {
 	state                  protoimpl.MessageState `protogen:"open.v1"`
 	Id                     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2328,6 +2344,7 @@ type GatewayInfo struct {
 	StartedUnixMillis      int64                  `protobuf:"varint,4,opt,name=started_unix_millis,json=startedUnixMillis,proto3" json:"started_unix_millis,omitempty"` // of the process, by its own clock; 0: not known
 	NewestLevel            uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                    // as in RegisterRequest
 	NearReads              *NearReads             `protobuf:"bytes,34,opt,name=near_reads,json=nearReads,proto3" json:"near_reads,omitempty"`                           // absent: the gateway has no zone
+	Version                string                 `protobuf:"bytes,40,opt,name=version,proto3" json:"version,omitempty"`                                                // of the running program; empty: not known
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -2402,6 +2419,13 @@ func (x *GatewayInfo) GetNearReads() *NearReads {
 		return x.NearReads
 	}
 	return nil
+}
+
+func (x *GatewayInfo) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
 }
 
 type PartitionProblem struct {
@@ -3381,7 +3405,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\rR\x05level\";\n" +
 	"\x12RaiseLevelResponse\x12%\n" +
-	"\x05level\x18\x01 \x01(\v2\x0f.kring.v1.LevelR\x05level\"\xe1\x01\n" +
+	"\x05level\x18\x01 \x01(\v2\x0f.kring.v1.LevelR\x05level\"\xfb\x01\n" +
 	"\x0fCoordinatorInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -3389,7 +3413,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x05alive\x18\x04 \x01(\bR\x05alive\x12#\n" +
 	"\rapplied_index\x18\x05 \x01(\x04R\fappliedIndex\x12.\n" +
 	"\x13started_unix_millis\x18\x06 \x01(\x03R\x11startedUnixMillis\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xd8\x04\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x18\n" +
+	"\aversion\x18( \x01(\tR\aversion\"\xf2\x04\n" +
 	"\bNodeInfo\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\"\n" +
 	"\x04load\x18\x02 \x01(\v2\x0e.kring.v1.LoadR\x04load\x129\n" +
@@ -3408,8 +3433,9 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"standingBy\x12\x17\n" +
 	"\x04down\x18\x0f \x01(\bH\x00R\x04down\x88\x01\x01\x12.\n" +
 	"\x13started_unix_millis\x18\r \x01(\x03R\x11startedUnixMillis\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevelB\a\n" +
-	"\x05_down\"\x82\x02\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x18\n" +
+	"\aversion\x18( \x01(\tR\aversionB\a\n" +
+	"\x05_down\"\x9c\x02\n" +
 	"\vGatewayInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fhttp_address\x18\x02 \x01(\tR\vhttpAddress\x129\n" +
@@ -3417,7 +3443,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x13started_unix_millis\x18\x04 \x01(\x03R\x11startedUnixMillis\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x122\n" +
 	"\n" +
-	"near_reads\x18\" \x01(\v2\x13.kring.v1.NearReadsR\tnearReads\"\x83\x02\n" +
+	"near_reads\x18\" \x01(\v2\x13.kring.v1.NearReadsR\tnearReads\x12\x18\n" +
+	"\aversion\x18( \x01(\tR\aversion\"\x83\x02\n" +
 	"\x10PartitionProblem\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x123\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1f.kring.v1.PartitionProblem.KindR\x04kind\x12*\n" +

@@ -197,6 +197,7 @@ type GossipMeta struct {
 	Stop    GossipStop `protobuf:"varint,50,opt,name=stop,proto3,enum=kring.v1.GossipStop" json:"stop,omitempty"`
 	// Fresh coordinators: the values of the settings that form a cluster, separated by spaces.
 	Founding      string `protobuf:"bytes,60,opt,name=founding,proto3" json:"founding,omitempty"`
+	Version       string `protobuf:"bytes,70,opt,name=version,proto3" json:"version,omitempty"` // of the program, possibly cut short; empty: its release sends none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -336,11 +337,18 @@ func (x *GossipMeta) GetFounding() string {
 	return ""
 }
 
+func (x *GossipMeta) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
 var File_kring_v1_gossip_proto protoreflect.FileDescriptor
 
 const file_kring_v1_gossip_proto_rawDesc = "" +
 	"\n" +
-	"\x15kring/v1/gossip.proto\x12\bkring.v1\"\xf6\x03\n" +
+	"\x15kring/v1/gossip.proto\x12\bkring.v1\"\x90\x04\n" +
 	"\n" +
 	"GossipMeta\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12(\n" +
@@ -360,7 +368,8 @@ const file_kring_v1_gossip_proto_rawDesc = "" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x18\n" +
 	"\acluster\x18( \x01(\x06R\acluster\x12(\n" +
 	"\x04stop\x182 \x01(\x0e2\x14.kring.v1.GossipStopR\x04stop\x12\x1a\n" +
-	"\bfounding\x18< \x01(\tR\bfounding*Y\n" +
+	"\bfounding\x18< \x01(\tR\bfounding\x12\x18\n" +
+	"\aversion\x18F \x01(\tR\aversion*Y\n" +
 	"\n" +
 	"GossipStop\x12\x1b\n" +
 	"\x17GOSSIP_STOP_UNSPECIFIED\x10\x00\x12\x17\n" +

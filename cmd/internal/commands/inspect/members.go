@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -14,7 +15,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-const membersHelp = `List the coordinators, nodes and gateways with their addresses, state and load.
+const membersHelp = `List the coordinators, nodes and gateways with their addresses, state, load and version.
 
 The coordinators decide whether a node is up or down. A "suspect" node is late with its heartbeats and may be declared
 down soon; a "leaving" one is shutting down cleanly. No request waits for a "sidelined" one, or one that is "full". A
@@ -22,8 +23,8 @@ down soon; a "leaving" one is shutting down cleanly. No request waits for a "sid
 after + counts those that are catching up. The copies of a node that is down or full are "waiting". If the cluster has
 groups, GROUP shows which nodes share their partitions.
 
-A ? stands for what is not known, such as the load of a node that is down. Without a leading coordinator, the state of the
-nodes is "unknown" too.`
+A ? stands for what is not known, such as the load of a node that is down, or a version up to 0.13.0. Without a
+leading coordinator, the state of the nodes is "unknown" too.`
 
 func newMembers() *cobra.Command {
 	return cli.GetCommand[api.Members]{
@@ -44,6 +45,14 @@ func printMembers(w io.Writer, m *api.Members) error {
 		}
 		return slices.Insert(row, 5, cell)
 	}
+	header := []string{"ID", "ROLE", "ADDRESS", "STATE", "ZONE", "COPIES", "LEADS", "READS/S", "WRITES/S", "DISK"}
+	header = append(withGroup(header, "GROUP"), "VERSION")
+	add := func(version string, cells ...string) {
+		row := make([]string, len(header))
+		copy(row, cells)
+		row[len(row)-1] = cmp.Or(version, unknown)
+		rows = append(rows, row)
+	}
 	for _, c := range m.Coordinators {
 		state := "up"
 		if !c.Alive {
@@ -52,22 +61,21 @@ func printMembers(w io.Writer, m *api.Members) error {
 		if c.Leader {
 			state += ", leads"
 		}
-		rows = append(rows, []string{c.ID, "coordinator", c.Address, state})
+		add(c.Version, c.ID, "coordinator", c.Address, state)
 	}
 	for i := range m.Nodes {
 		n := &m.Nodes[i]
 		row := []string{n.Node, "node", n.Address, nodeState(n), n.Zone, copiesText(n), strconv.Itoa(n.Primaries)}
 		row = append(row, loadCells(n)...)
-		rows = append(rows, withGroup(row, output.Group(n.Group)))
+		add(cmp.Or(n.Report, &api.Report{}).Version, withGroup(row, output.Group(n.Group))...)
 	}
 	for _, g := range m.Gateways {
 		state := "up"
 		if g.Silent {
 			state = "not responding"
 		}
-		rows = append(rows, []string{g.ID, "gateway", g.Address, state})
+		add(g.Version, g.ID, "gateway", g.Address, state)
 	}
-	header := withGroup([]string{"ID", "ROLE", "ADDRESS", "STATE", "ZONE", "COPIES", "LEADS", "READS/S", "WRITES/S", "DISK"}, "GROUP")
 	if err := output.WriteTable(w, header, rows); err != nil {
 		return err
 	}
