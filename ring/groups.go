@@ -20,7 +20,7 @@ const MaxGroupSize = 64
 //     then splits soonest. The rest of a dissolved group enters the smallest, which moves the fewest copies.
 //
 // Members that share many partitions stay together. So coordinators that have lost the groups find them again. A member that is down keeps
-// its group.
+// its group, but if the group would be dissolved without it, a joiner enters that group before rules 2 and 3 apply.
 func Groups(t *Table) []uint32 {
 	g := &grouping{table: t, groupOf: make([]uint32, len(t.Members)), minSize: int(max(t.Settings.GroupSize, t.Settings.Replicas))}
 	if t.Settings.GroupSize == 0 {
@@ -46,6 +46,7 @@ func Groups(t *Table) []uint32 {
 	for _, i := range loose {
 		g.groupOf[i] = 0
 	}
+	loose = slices.DeleteFunc(loose, func(i int) bool { return g.standInForDown(i, all) })
 	joins := slices.ContainsFunc(loose, func(i int) bool { return g.sharedPartitions(i, i) == 0 })
 	g.formGroups(all, loose, joins)
 	for _, i := range loose {
@@ -116,8 +117,31 @@ func (g *grouping) countFailureDomains(members []int) (zones, machines int) {
 }
 
 func (g *grouping) isValidGroup(members []int) bool {
+	return g.missingMembers(members) == 0
+}
+
+// missingMembers returns how many members a group needs at least to become valid.
+func (g *grouping) missingMembers(members []int) int {
 	zones, machines := g.countFailureDomains(members)
-	return len(members) >= g.minSize && zones >= g.wantZones && machines >= g.wantMachines
+	return max(g.minSize-len(members), g.wantZones-zones, g.wantMachines-machines, 0)
+}
+
+// standInForDown puts a joiner into the first group that needs it in place of a member that is down, and reports
+// whether there is one. Otherwise the removal of that member would dissolve the group.
+func (g *grouping) standInForDown(joiner int, all []int) bool {
+	if g.sharedPartitions(joiner, joiner) > 0 {
+		return false
+	}
+	groups := g.membersByGroup(all)
+	delete(groups, 0)
+	for _, number := range slices.Sorted(maps.Keys(groups)) {
+		up := slices.DeleteFunc(groups[number], func(i int) bool { return g.table.Members[i].State == MemberDown })
+		if g.missingMembers(append(up, joiner)) < g.missingMembers(up) {
+			g.groupOf[joiner] = number
+			return true
+		}
+	}
+	return false
 }
 
 // formGroups applies rule 2. It first forms the groups that the copies show already.

@@ -1,0 +1,32 @@
+package ring
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// inSmallestGroup returns a node of the smallest group.
+func inSmallestGroup(table *Table) NodeID {
+	sizes := map[uint32]int{}
+	for _, m := range table.Members {
+		sizes[m.Group]++
+	}
+	return slices.MinFunc(table.Members, func(a, b Member) int { return sizes[a.Group] - sizes[b.Group] }).Node
+}
+
+func TestJoinerEntersTheGroupOfADeadNode(t *testing.T) {
+	for _, nodes := range []int{7, 8, 10} {
+		table := formed(t, groupedSettings(3), testMembers(nodes)).Grouped()
+		dead := inSmallestGroup(table)
+		options := PlanOptions{Out: []NodeID{dead}, LookAhead: true}
+		table = failOver(t, change(table, dead, func(m *Member) { m.State = MemberDown }), dead)
+		table, _ = settle(t, table, options, 12)
+		table, joined := settle(t, join(table, "", 99), options, 12)
+		require.Equal(t, table.Member(dead).Group, table.Member("n99").Group)
+		table, removed := settle(t, table.WithoutMember(table.Version+1, dead), PlanOptions{LookAhead: true}, 12)
+		checkGroups(t, table)
+		require.LessOrEqual(t, float64(joined+removed), 1.7*3*1024/float64(nodes), "%d nodes", nodes)
+	}
+}
