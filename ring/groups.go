@@ -15,7 +15,7 @@ const MaxGroupSize = 64
 //  1. A group has at least GroupSize members, and at least Replicas. It spans as many machines and zones as the copies of a partition
 //     can in this cluster. Otherwise it is dissolved.
 //  2. Members without a group form a new one if it meets rule 1. A group of twice the size gives them the members that it can spare, so it
-//     splits. All groups do that while a member without copies joins.
+//     splits. All groups do that while a member without copies joins, or if rule 3 would cause a split.
 //  3. Each remaining member enters the group in which its machine and zone are rarest. Among these, a joiner enters the largest, which
 //     then splits soonest. The rest of a dissolved group enters the smallest, which moves the fewest copies.
 //
@@ -49,11 +49,7 @@ func Groups(t *Table) []uint32 {
 	loose = slices.DeleteFunc(loose, func(i int) bool { return g.standInForDown(i, all) })
 	joins := slices.ContainsFunc(loose, func(i int) bool { return g.sharedPartitions(i, i) == 0 })
 	g.formGroups(all, loose, joins)
-	for _, i := range loose {
-		if g.groupOf[i] == 0 {
-			g.groupOf[i] = g.bestGroupFor(i, g.membersByGroup(all))
-		}
-	}
+	g.enterGroups(all, slices.DeleteFunc(slices.Clone(loose), func(i int) bool { return g.groupOf[i] != 0 }), joins)
 	for before := []uint32(nil); len(loose) > 0 && !slices.Equal(before, g.groupOf); { // terminates: each round adds a group
 		before = slices.Clone(g.groupOf)
 		g.formGroups(all, nil, false)
@@ -181,6 +177,28 @@ func (g *grouping) formGroups(all, loose []int, joins bool) {
 		}
 		pool = slices.DeleteFunc(pool, func(i int) bool { return g.groupOf[i] == 0 && g.sharesManyPartitions(i, placed) }) // they follow their copies
 	}
+}
+
+// enterGroups applies rule 3. If the rest of a dissolved group would make another group split, it takes spare members
+// instead. The split could separate its members, and then both groups would exchange most of their partitions.
+func (g *grouping) enterGroups(all, loose []int, joins bool) {
+	enter := func() {
+		for _, i := range loose {
+			if g.groupOf[i] == 0 {
+				g.groupOf[i] = g.bestGroupFor(i, g.membersByGroup(all))
+			}
+		}
+	}
+	enter()
+	groups := g.membersByGroup(all)
+	if joins || !slices.ContainsFunc(loose, func(i int) bool { return len(groups[g.groupOf[i]]) >= 2*g.minSize }) {
+		return
+	}
+	for _, i := range loose {
+		g.groupOf[i] = 0
+	}
+	g.formGroups(all, loose, true)
+	enter()
 }
 
 // spareMembers returns the members without which a group is still valid.

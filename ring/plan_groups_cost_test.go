@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -28,5 +29,19 @@ func TestJoinerEntersTheGroupOfADeadNode(t *testing.T) {
 		table, removed := settle(t, table.WithoutMember(table.Version+1, dead), PlanOptions{LookAhead: true}, 12)
 		checkGroups(t, table)
 		require.LessOrEqual(t, float64(joined+removed), 1.7*3*1024/float64(nodes), "%d nodes", nodes)
+	}
+}
+
+func TestRemovalThatDissolvesAGroupMovesLittle(t *testing.T) {
+	for nodes := 6; nodes <= 14; nodes++ {
+		table := formed(t, groupedSettings(3), testMembers(nodes)).Grouped()
+		leaving := inSmallestGroup(table)
+		copies, _ := loads(table)
+		table = change(table, leaving, func(m *Member) { m.State = MemberDraining })
+		table, moved := settle(t, table, PlanOptions{LookAhead: true}, 12)
+		checkGroups(t, table.WithoutMember(table.Version+1, leaving))
+		ratio := float64(moved) / float64(copies[leaving])
+		t.Logf("%d nodes: %.2f times the minimum, groups of %v", nodes, ratio, groupSizes(table))
+		assert.LessOrEqual(t, ratio, 2.5, "%d nodes", nodes)
 	}
 }

@@ -150,8 +150,9 @@ func newGroups() *cobra.Command {
 		showState: showGroups, use: "groups [SIZE]", short: "Keep each partition within a small group of nodes", minArgs: 0, maxArgs: 1, argNames: "SIZE, or --none",
 		long: `Keep the copies of each partition within one group of at least SIZE nodes. Choose the number of copies as SIZE. The
 coordinators form the groups across zones. From about nine nodes, a cluster then serves more
-writes, and fewer combinations of lost disks lose data. In return, a single node that joins or leaves moves up to twice
-as much data. The change itself moves up to half of all copies. --none ends the groups, and moves nothing.
+writes, and fewer combinations of lost disks lose data. In return, a single node that joins or leaves moves up to 2.5
+times as much data. The change itself moves up to half of all copies.
+--none ends the groups, and moves nothing.
 
 Without arguments, show the groups and the number of distinct sets of copies. The fewer sets, the larger the gain.`,
 		example:       "  kring groups\n  kring groups 3 --dry-run\n  kring groups 3 --wait\n  kring groups --none",
