@@ -103,6 +103,21 @@ func (p *placer) markGroupImbalance(g *group, perZone []int) {
 	}
 }
 
+// markGroupsWithoutRoom marks the nodes of groups that stay below their shares for lack of room. A node of such a group
+// that has room then gets its share from other groups.
+func (p *placer) markGroupsWithoutRoom() {
+	for i := range p.groups {
+		g := &p.groups[i]
+		if !g.belowMin() || !slices.ContainsFunc(g.nodes, func(n int32) bool { return p.nodes[n].lacksSpace }) {
+			continue
+		}
+		for _, n := range g.nodes {
+			p.nodes[n].underfilledByGroup, p.nodes[n].overfilledByGroup = true, false
+		}
+		p.groupsLend = true
+	}
+}
+
 // isOutsideGroup reports whether a copy of part on node is outside its group.
 func (p *placer) isOutsideGroup(part *placedPartition, node int32) bool {
 	return part.group != none && p.nodes[node].group != part.group

@@ -24,6 +24,7 @@ func (p *placer) assignGroups() {
 	p.balanceHeavyAcrossGroups(p.hot.parts, func(part *placedPartition) float64 { return part.hotWeight }, p.mayMoveForLoad)
 	p.setGroupBounds()
 	p.balanceGroups()
+	p.markGroupsWithoutRoom()
 }
 
 // setGroupBounds is setBounds for groups.

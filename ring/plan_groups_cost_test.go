@@ -45,3 +45,24 @@ func TestRemovalThatDissolvesAGroupMovesLittle(t *testing.T) {
 		assert.LessOrEqual(t, ratio, 2.5, "%d nodes", nodes)
 	}
 }
+
+func TestJoinerGetsItsShareBesideTightDisks(t *testing.T) {
+	for name, test := range map[string]struct {
+		members []Member
+		zone    string
+	}{"zones": {zonedMembers(2, 2, 1), "z2"}, "no zones": {testMembers(5), ""}, "8 nodes": {testMembers(8), ""}} {
+		for _, lookAhead := range []bool{false, true} {
+			table := formed(t, groupedSettings(3), test.members)
+			options := PlanOptions{Rooms: map[NodeID]Room{}, LookAhead: lookAhead}
+			options.Bytes = func(PartitionID) uint64 { return 1 << 20 }
+			for _, m := range table.Members {
+				options.Rooms[m.Node] = Room{}
+			}
+			table, moved := settle(t, join(table, test.zone, 99), options, 12)
+			copies, _ := loads(table)
+			share := 3 * 1024 / float64(len(table.Members))
+			assert.GreaterOrEqual(t, float64(copies["n99"]), 0.94*share, name)
+			assert.Equal(t, copies["n99"], moved, name)
+		}
+	}
+}
