@@ -47,6 +47,10 @@ var knownDifferences = []difference{
 		request: `^\S+ \S*=(&|\s|$)`, now: `must be true or false, or be left out`,
 	},
 	{
+		section: unreleased, words: "`kring members` shows each member's version", reason: "a new field",
+		change: `\.(coordinators|nodes|gateways)\[\d+\](\.report)?\.version: absent → `,
+	},
+	{
 		section: "0.13.0", words: "The error line of every stream has `retryable`",
 		reason: "programs took a missing field for false",
 		change: `\.retryable: absent → false`,
