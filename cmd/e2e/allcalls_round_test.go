@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -213,7 +214,11 @@ func (r *round) offline(name string, args ...string) string { return r.execute(0
 
 // at adds the flags with which a command reaches the cluster.
 func (r *round) at(args ...string) []string {
-	return append(args, "--addr", r.base(), "--timeout", (2 * callWithin).String())
+	timeout := 2 * callWithin
+	if slices.Contains(args, "--wait") { // the flag then limits a whole operation
+		timeout = healthyWithin
+	}
+	return append(args, "--addr", r.base(), "--timeout", timeout.String())
 }
 
 func (r *round) cli(name string, args ...string) string {
