@@ -15,12 +15,12 @@ const MaxGroupSize = 64
 //  1. A group has at least GroupSize members, and at least Replicas. It spans as many machines and zones as the copies of a partition
 //     can in this cluster. Otherwise it is dissolved.
 //  2. Members without a group form a new one if it meets rule 1. A group of twice the size gives them the members that it can spare, so it
-//     splits. All groups do that while a member without copies joins.
+//     splits. All groups do that while a member without copies joins, or if rule 3 would cause a split.
 //  3. Each remaining member enters the group in which its machine and zone are rarest. Among these, a joiner enters the largest, which
 //     then splits soonest. The rest of a dissolved group enters the smallest, which moves the fewest copies.
 //
 // Members that share many partitions stay together. So coordinators that have lost the groups find them again. A member that is down keeps
-// its group.
+// its group, but if the group would be dissolved without it, a joiner enters that group before rules 2 and 3 apply.
 func Groups(t *Table) []uint32 {
 	g := &grouping{table: t, groupOf: make([]uint32, len(t.Members)), minSize: int(max(t.Settings.GroupSize, t.Settings.Replicas))}
 	if t.Settings.GroupSize == 0 {
@@ -46,13 +46,10 @@ func Groups(t *Table) []uint32 {
 	for _, i := range loose {
 		g.groupOf[i] = 0
 	}
+	loose = slices.DeleteFunc(loose, func(i int) bool { return g.standInForDown(i, all) })
 	joins := slices.ContainsFunc(loose, func(i int) bool { return g.sharedPartitions(i, i) == 0 })
 	g.formGroups(all, loose, joins)
-	for _, i := range loose {
-		if g.groupOf[i] == 0 {
-			g.groupOf[i] = g.bestGroupFor(i, g.membersByGroup(all))
-		}
-	}
+	g.enterGroups(all, slices.DeleteFunc(slices.Clone(loose), func(i int) bool { return g.groupOf[i] != 0 }), joins)
 	for before := []uint32(nil); len(loose) > 0 && !slices.Equal(before, g.groupOf); { // terminates: each round adds a group
 		before = slices.Clone(g.groupOf)
 		g.formGroups(all, nil, false)
@@ -116,8 +113,31 @@ func (g *grouping) countFailureDomains(members []int) (zones, machines int) {
 }
 
 func (g *grouping) isValidGroup(members []int) bool {
+	return g.missingMembers(members) == 0
+}
+
+// missingMembers returns how many members a group needs at least to become valid.
+func (g *grouping) missingMembers(members []int) int {
 	zones, machines := g.countFailureDomains(members)
-	return len(members) >= g.minSize && zones >= g.wantZones && machines >= g.wantMachines
+	return max(g.minSize-len(members), g.wantZones-zones, g.wantMachines-machines, 0)
+}
+
+// standInForDown puts a joiner into the first group that needs it in place of a member that is down, and reports
+// whether there is one. Otherwise the removal of that member would dissolve the group.
+func (g *grouping) standInForDown(joiner int, all []int) bool {
+	if g.sharedPartitions(joiner, joiner) > 0 {
+		return false
+	}
+	groups := g.membersByGroup(all)
+	delete(groups, 0)
+	for _, number := range slices.Sorted(maps.Keys(groups)) {
+		up := slices.DeleteFunc(groups[number], func(i int) bool { return g.table.Members[i].State == MemberDown })
+		if g.missingMembers(append(up, joiner)) < g.missingMembers(up) {
+			g.groupOf[joiner] = number
+			return true
+		}
+	}
+	return false
 }
 
 // formGroups applies rule 2. It first forms the groups that the copies show already.
@@ -157,6 +177,28 @@ func (g *grouping) formGroups(all, loose []int, joins bool) {
 		}
 		pool = slices.DeleteFunc(pool, func(i int) bool { return g.groupOf[i] == 0 && g.sharesManyPartitions(i, placed) }) // they follow their copies
 	}
+}
+
+// enterGroups applies rule 3. If the rest of a dissolved group would make another group split, it takes spare members
+// instead. The split could separate its members, and then both groups would exchange most of their partitions.
+func (g *grouping) enterGroups(all, loose []int, joins bool) {
+	enter := func() {
+		for _, i := range loose {
+			if g.groupOf[i] == 0 {
+				g.groupOf[i] = g.bestGroupFor(i, g.membersByGroup(all))
+			}
+		}
+	}
+	enter()
+	groups := g.membersByGroup(all)
+	if joins || !slices.ContainsFunc(loose, func(i int) bool { return len(groups[g.groupOf[i]]) >= 2*g.minSize }) {
+		return
+	}
+	for _, i := range loose {
+		g.groupOf[i] = 0
+	}
+	g.formGroups(all, loose, true)
+	enter()
 }
 
 // spareMembers returns the members without which a group is still valid.

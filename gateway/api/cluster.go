@@ -110,7 +110,7 @@ type Count struct {
 	Expected uint32 `json:"expected,omitempty"` // set while the cluster forms
 }
 
-// PartitionCounts counts a partition under its worst problem. The counts are nil if no coordinator answered.
+// PartitionCounts counts a partition under its worst problem. The counts are nil if no leader answered.
 type PartitionCounts struct {
 	Total           int  `json:"total"`
 	UnderReplicated *int `json:"under_replicated,omitempty"`
@@ -163,7 +163,8 @@ type Coordinator struct {
 	Alive        bool   `json:"alive"`
 	AppliedIndex uint64 `json:"applied_index"`
 
-	Started time.Time `json:"started,omitzero"` // start of the process
+	Started time.Time `json:"started,omitzero"`  // start of the process
+	Version string    `json:"version,omitempty"` // of the running program; empty: not known
 }
 
 // Gateway is one gateway.
@@ -173,7 +174,8 @@ type Gateway struct {
 	HeartbeatMillisAgo uint64 `json:"heartbeat_ms_ago"`
 	Silent             bool   `json:"silent,omitempty"` // it does not respond: see Members.Describe
 
-	Started time.Time `json:"started,omitzero"` // start of the process
+	Started time.Time `json:"started,omitzero"`  // start of the process
+	Version string    `json:"version,omitempty"` // of the running program; empty: not known
 
 	NearReads *NearReads `json:"near_reads,omitempty"` // nil: the gateway has no zone
 }
@@ -212,7 +214,8 @@ type Node struct {
 // Report is what the coordinators know of a node beyond the partition map.
 type Report struct {
 	StateSince         time.Time `json:"state_since"`
-	Started            time.Time `json:"started,omitzero"` // start of the process
+	Started            time.Time `json:"started,omitzero"`  // start of the process
+	Version            string    `json:"version,omitempty"` // of the running program; empty: not known
 	HeartbeatMillisAgo uint64    `json:"heartbeat_ms_ago"`
 	GossipAlive        bool      `json:"gossip_alive"`
 	Down               *bool     `json:"down,omitempty"` // use Node.IsDown
@@ -222,7 +225,7 @@ type Report struct {
 	StandbyCopies      int       `json:"standby_copies,omitempty"` // those of JoiningCopies that follow the log, and could serve at once
 	ClockSkewMillis    int64     `json:"clock_skew_ms"`
 	TableVersion       uint64    `json:"table_version"`
-	Load               *Load     `json:"load,omitempty"`
+	Load               *Load     `json:"load,omitempty"` // nil: not known, as for a node that is down
 }
 
 // Load is the load that a node reported.

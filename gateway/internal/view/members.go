@@ -1,6 +1,7 @@
 package view
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
@@ -8,6 +9,9 @@ import (
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
 )
+
+// maxLoadAgeMillis is the age of a node's last heartbeat from which its load is unknown.
+const maxLoadAgeMillis = 3000
 
 // LabeledMembers returns the members with the labels of the nodes. cluster comes from the same answer.
 func LabeledMembers(c *kringv1.GetClusterResponse, cluster *api.Cluster) api.Members {
@@ -24,22 +28,42 @@ func Members(c *kringv1.GetClusterResponse) api.Members {
 	for _, m := range c.GetCoordinators() {
 		v.Coordinators = append(v.Coordinators, api.Coordinator{
 			ID: m.GetId(), Address: m.GetAddress(), Leader: m.GetLeader(), Alive: m.GetAlive(), AppliedIndex: m.GetAppliedIndex(),
-			Started: timeOf(m.GetStartedUnixMillis()),
+			Started: timeOf(m.GetStartedUnixMillis()), Version: m.GetVersion(),
 		})
 	}
 	amounts := amountsByNode(c.GetBalance())
 	for _, n := range c.GetNodes() {
 		node := viewNode(n)
 		node.Amounts = amounts[node.Node]
+		silent := node.Report.HeartbeatMillisAgo > maxLoadAgeMillis
+		if node.IsDown() || silent || lacksLeader(c) {
+			node.Report.Load, node.Amounts = nil, nil
+		}
+		if lacksLeader(c) {
+			markUnknown(&node)
+		}
 		v.Nodes = append(v.Nodes, node)
 	}
 	for _, m := range c.GetGateways() {
 		v.Gateways = append(v.Gateways, api.Gateway{
 			ID: m.GetId(), Address: m.GetHttpAddress(), HeartbeatMillisAgo: m.GetLastHeartbeatMillisAgo(), Started: timeOf(m.GetStartedUnixMillis()),
-			NearReads: viewNearReads(m.GetNearReads()),
+			NearReads: viewNearReads(m.GetNearReads()), Version: m.GetVersion(),
 		})
 	}
 	return v
+}
+
+// lacksLeader reports whether c comes from a coordinator that does not lead, and so receives no heartbeats.
+func lacksLeader(c *kringv1.GetClusterResponse) bool {
+	all := c.GetCoordinators()
+	return len(all) > 0 && !slices.ContainsFunc(all, (*kringv1.CoordinatorInfo).GetLeader)
+}
+
+// markUnknown labels a node that no leader watches. One that is down stays so, because only a leader can let it return.
+func markUnknown(n *api.Node) {
+	if !n.IsDown() {
+		n.Label = "unknown"
+	}
 }
 
 func viewNearReads(r *kringv1.NearReads) *api.NearReads {
@@ -57,6 +81,7 @@ func viewNode(n *kringv1.NodeInfo) api.Node {
 		Report: &api.Report{
 			StateSince:         time.UnixMilli(n.GetStateSinceUnixMillis()).UTC(),
 			Started:            timeOf(n.GetStartedUnixMillis()),
+			Version:            n.GetVersion(),
 			HeartbeatMillisAgo: n.GetLastHeartbeatMillisAgo(), GossipAlive: n.GetGossipAlive(),
 			Down: n.Down, Suspect: n.GetSuspect(), Leaving: n.GetLeaving(), JoiningCopies: int(n.GetJoining()), StandbyCopies: int(n.GetStandingBy()),
 			ClockSkewMillis: n.GetClockSkewMillis(), TableVersion: n.GetTableVersion(),
@@ -101,6 +126,7 @@ func MembersOfTable(t *ring.Table, unreachable error) api.Members {
 	for i := range t.Members {
 		m := &t.Members[i]
 		v.Nodes = append(v.Nodes, api.Node{Member: Member(m), Primaries: primaries[m.Node], Copies: copies[m.Node]})
+		markUnknown(&v.Nodes[i])
 	}
 	v.Describe(nil)
 	return v
