@@ -307,6 +307,7 @@ linters:
             - github.com/kringdb/kring/node/internal/cold$
             - github.com/kringdb/kring/node/internal/pacer$
             - github.com/kringdb/kring/node/internal/repair$
+            - github.com/kringdb/kring/node/internal/replayed$
             - github.com/kringdb/kring/node/internal/wire$
           deny:
             - {pkg: github.com/kringdb/kring/node, desc: "a side job declares what it needs, and imports neither the node nor another job"}
