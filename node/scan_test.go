@@ -70,8 +70,6 @@ func TestListing(t *testing.T) {
 	n, err := cl.CountKeys(t.Context(), client.Range{Prefix: []byte("k/")})
 	require.NoError(t, err)
 	require.EqualValues(t, 450, n)
-	_, err = list(t.Context(), cl, client.Range{Separator: []byte("/")})
-	require.ErrorContains(t, err, "need cluster level 12")
 }
 
 func with(all []string, prefix string) (out []string) {

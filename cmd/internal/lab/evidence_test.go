@@ -102,7 +102,7 @@ func TestRunEndsAndCleansWhenItsReaderLeaves(t *testing.T) {
 		cmd.SetErr(io.Discard)
 		cmd.SetArgs(strings.Fields("run --workload put --no-load --rate 5 --duration 0 --clean --addr " + address))
 		require.ErrorIs(t, cmd.Execute(), syscall.EPIPE)
-		require.EqualValues(t, 2, listings.Load(), "the check and the clean-up have listed the keys")
+		require.EqualValues(t, 3, listings.Load(), "the sample, the check and the clean-up have listed the keys")
 	})
 }
 

@@ -12,6 +12,11 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
+// noDamage is a store that reports no local damage.
+type noDamage struct{ repair.Store }
+
+func (noDamage) Damage() repair.Report { return repair.Report{} }
+
 func TestWhenANodeAsksForAnEmptyStore(t *testing.T) {
 	began, down := time.Now(), errors.New("n2 is down")
 	for _, c := range []struct {
@@ -33,7 +38,7 @@ func TestWhenANodeAsksForAnEmptyStore(t *testing.T) {
 		require.Equal(t, c.asks, r.needsEmptyStore() != nil, c.name)
 	}
 
-	r, beat := &Repairer{unrepairableErr: store.ErrCorrupt}, new(kringv1.HeartbeatRequest)
+	r, beat := &Repairer{disk: noDamage{}, unrepairableErr: store.ErrCorrupt}, new(kringv1.HeartbeatRequest)
 	r.Report(beat, store.Stats{DataBytes: 1 << 30, FreeBytes: 1 << 30})
 	require.False(t, beat.GetWantsEmptyStore(), "the refill would not fit")
 	require.Contains(t, beat.GetConcerns()[0].GetRemedy(), "free 513 MiB")
