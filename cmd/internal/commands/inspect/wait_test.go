@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/cli/clitest"
@@ -22,11 +23,13 @@ func healthyGateway(t *testing.T, readiness int) string {
 		case "/readyz":
 			w.WriteHeader(readiness)
 		case api.MembersPath:
-			_, _ = io.WriteString(w, `{"coordinators":[{"leader":true}],"gateways":[{},{"silent":true}],"nodes":[
+			_, err := io.WriteString(w, `{"coordinators":[{"leader":true}],"gateways":[{},{"silent":true}],"nodes":[
 				{"state":"up","label":"up"},{"state":"up","label":"sidelined"},{"state":"up","label":"suspect"},
 				{"state":"down","label":"down"},{"state":"draining","label":"drained"}]}`)
+			assert.NoError(t, err)
 		default:
-			_, _ = io.WriteString(w, `{"health":"healthy","formed":true,"coordinators_reachable":true}`)
+			_, err := io.WriteString(w, `{"health":"healthy","formed":true,"coordinators_reachable":true}`)
+			assert.NoError(t, err)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/cli/clitest"
@@ -23,7 +24,8 @@ func gatewayBusyForAMinute(t *testing.T) string {
 			body = `{"id":812,"kind":"drain","node":"n3","state":"paused"}`
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = io.WriteString(w, body)
+		_, err := io.WriteString(w, body)
+		assert.NoError(t, err)
 	})
 }
 
@@ -50,7 +52,8 @@ func TestWaitEndsWhenTheTokenIsRefused(t *testing.T) {
 	addr := clitest.Serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(http.StatusUnauthorized)
-		_, _ = io.WriteString(w, `{"code":"unauthenticated","detail":"the token is revoked"}`)
+		_, err := io.WriteString(w, `{"code":"unauthenticated","detail":"the token is revoked"}`)
+		assert.NoError(t, err)
 	})
 	code, _, errs := kring("operation", "wait", "812", "--timeout", "1m", "--addr", addr)
 	require.Equal(t, exit.Failed, code)
