@@ -22,7 +22,7 @@ func (l *leader) planMoves(now time.Time) error {
 		Out:       nodesToReplace(t, v, l.fsm.memberStateTimes(), l.fsm.sidelining(), l.cfg.OutAfter, l.heartbeats.clusterTime(t, now)),
 		Rebalance: weigh.EffectiveLimits(control.Rebalance, control.Open), Held: plan.Held(&control, v), Bytes: l.copySizes.estimator(l.heartbeats.meanCopyOnDisk), Measured: l.copySizes.measuredSizes(),
 		Weights: weigh.ForPlan(control.Weights, l.heartbeats.clusterTime(t, now)), HasClients: l.moves.HasClients(),
-		Intents: control.Intents,
+		Intents: control.Intents, Growing: plan.Growing(control.Open),
 	}
 	took, err := l.planner.Refresh(in, time.Now)
 	if err != nil {

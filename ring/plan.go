@@ -116,6 +116,9 @@ type PlanOptions struct {
 	// Yielding lists members without a share. Each of their copies moves if a better node has room for it, and the partition
 	// keeps its number of zones.
 	Yielding []NodeID
+	// Growing lists members that are filled up to their whole share. If a join stopped at the lower bound, the old nodes
+	// would all stay at the upper one, and limit the cluster. With groups, the shares of the groups decide instead.
+	Growing []NodeID
 	// Rooms has the disk space of members, and Bytes returns the size of a copy. A member without an entry has no limit.
 	Rooms map[NodeID]Room
 	Bytes func(PartitionID) uint64
@@ -146,7 +149,8 @@ type PlanOptions struct {
 //  3. Draining and yielding nodes move their copies to others.
 //  4. A machine or zone that holds more than its part of a partition moves one copy to another one.
 //  5. A node below floor(share·0.95) is filled up to that number, from the most loaded holders. The partitions that
-//     prefer the node come first. A node above ceil(share·1.05) is drained down to that number.
+//     prefer the node come first. A growing node is filled up to floor(share). A node above ceil(share·1.05) is drained
+//     down to that number.
 //  6. Only the in-sync replicas of the best Settings.PrimaryRank are primaries. A primary stays, or moves to the preferred
 //     owner within the same slack.
 //  7. Heavy partitions are evened out by their weights: the copies of large ones, and the primaries of hot ones. Rules 5 and 6

@@ -98,7 +98,7 @@ func (p *placer) spreadOnce(part *placedPartition) bool {
 	return true
 }
 
-// fillUnderloaded fills nodes that are below their share up to the lower bound. New nodes need this most. The copies come from
+// fillUnderloaded fills nodes up to their fillGoal. New nodes need this most. The copies come from
 // the most loaded holders: first of partitions that prefer the node, then in the order of rendezvous hashing.
 //
 // A plan moves one copy of a partition at most. If the nodes lack more than that, each first gets its part of the partitions. Otherwise
@@ -107,7 +107,7 @@ func (p *placer) fillUnderloaded() {
 	lacking, movable := 0, 0
 	for i := range p.nodes {
 		if n := &p.nodes[i]; n.acceptsCopies {
-			lacking += max(n.copies.minLoad-n.copies.load, 0)
+			lacking += max(n.fillGoal()-n.copies.load, 0)
 		}
 	}
 	for i := range p.partitions {
@@ -115,8 +115,8 @@ func (p *placer) fillUnderloaded() {
 	}
 	for _, portion := range [...]int{min(movable, lacking), lacking} {
 		for i := range p.nodes {
-			if n := &p.nodes[i]; n.acceptsCopies && n.copies.belowMin() {
-				p.fillNode(int32(i), n.copies.load+(n.copies.minLoad-n.copies.load)*portion/lacking)
+			if n := &p.nodes[i]; n.acceptsCopies && n.copies.load < n.fillGoal() {
+				p.fillNode(int32(i), n.copies.load+(n.fillGoal()-n.copies.load)*portion/lacking)
 			}
 		}
 		if portion == lacking {
@@ -173,7 +173,7 @@ func (p *placer) pickDonor(part *placedPartition, node int32, round int, primari
 	best := none
 	for _, h := range part.holders {
 		n := &p.nodes[h.node]
-		limits := [donorRounds]int{n.copies.minLoad, n.copies.maxLoad, n.copies.targetLoad, int(n.copies.share), n.copies.minLoad}
+		limits := [donorRounds]int{n.fillGoal(), n.copies.maxLoad, n.copies.targetLoad, int(n.copies.share), n.fillGoal()}
 		if h.node == part.primary && !primaries || n.copies.load <= limits[round] || part.isPinnedTo(h.node) || !p.movable(part, h) ||
 			!p.mayMoveForBalance(part, h.node, node) {
 			continue

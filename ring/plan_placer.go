@@ -16,7 +16,7 @@ import (
 //  1. Each node's share is 75 copies. Its quota allows 71 (minLoad) to 79 (maxLoad). Without this slack, each small
 //     change of a share would move copies. targetLoad is the share rounded up: a refill prefers nodes below it, so
 //     that the slack stays free.
-//  2. fillUnderloaded gives n4 71 copies from the fullest holders. The others keep 76 or 77, so shedOverloaded has nothing to do.
+//  2. n4 is growing, so fillUnderloaded gives it 75 copies from the fullest holders. shedOverloaded has nothing to do.
 //  3. choosePrimaries does the same with a share of 25 primaries, among the copies that have the data.
 //
 // Now partition 7 gets as many requests as ten others. It is heavy: hot by its requests, as another may be large by
@@ -38,6 +38,7 @@ type placedNode struct {
 	hasShare      bool // it is neither out, draining nor yielding
 	acceptsCopies bool // has a share, and is fit or reluctant: may receive copies for any reason
 	alive         bool // neither out nor down
+	growing       bool // see PlanOptions.Growing
 	standing      Standing
 	primaryRank   int
 
@@ -58,6 +59,14 @@ type placedNode struct {
 func (n *placedNode) adjustCopyCount(part *placedPartition, change int) {
 	n.copies.adjustCount(part.largeWeight, change)
 	n.largeWeight += float64(change) * part.largeWeight
+}
+
+// fillGoal is the number of ordinary copies up to which n takes copies from other nodes, and down to which it gives them.
+func (n *placedNode) fillGoal() int {
+	if n.growing {
+		return int(n.copies.share)
+	}
+	return n.copies.minLoad
 }
 
 // canAccept reports whether n may get a copy of part for any reason.
@@ -221,6 +230,7 @@ func (p *placer) addNodes(settings Settings, members []Member, options PlanOptio
 			hashSeed:       xxhash.Sum64String(string(m.Node)),
 			copies:         quota{weight: float64(cmp.Or(m.Weight, DefaultWeight))},
 			causeInput:     cause.Node{Evacuating: !counts},
+			growing:        settings.GroupSize == 0 && slices.Contains(options.Growing, m.Node),
 			keepsCopies:    keeps,
 			draining:       drains,
 			hasShare:       counts,

@@ -156,6 +156,7 @@ func randomChange(t *testing.T, seed uint64, groups, heavy bool) planSequence {
 		changed = nil
 		for i := range 1 + random.IntN(3)/2*random.IntN(3) {
 			changed = append(changed, member(nodes+i))
+			s.options.Growing = append(s.options.Growing, changed[i].Node)
 		}
 	}
 	for _, m := range changed {

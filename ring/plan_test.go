@@ -292,6 +292,34 @@ func TestAnEmptiedNodeComesFirst(t *testing.T) {
 	require.Equal(t, lost["n1"], measure(table, target).adds, "nothing moves to n1 in place of what went to others")
 }
 
+func TestAGrownClusterIsAsEvenAsAFreshOne(t *testing.T) {
+	for _, c := range []struct {
+		before []Member
+		zones  []string // of the joiners
+	}{
+		{before: testMembers(3), zones: []string{""}},
+		{before: testMembers(3), zones: []string{"", "", ""}},
+		{before: testMembers(5), zones: []string{"", ""}},
+		{before: zonedMembers(1, 1, 1), zones: []string{"z0", "z1", "z2"}},
+		{before: zonedMembers(2, 2, 2), zones: []string{"z1"}},
+	} {
+		table, options := formed(t, testSettings(1024, 3), c.before), PlanOptions{}
+		for _, zone := range c.zones {
+			m := testMember(len(table.Members)+1, zone)
+			table, options.Growing = table.WithMember(table.Version+1, m), append(options.Growing, m.Node)
+		}
+		table, moved := settle(t, table, options, 5)
+		received := 0
+		for _, n := range checkPlan(t, table, options).Nodes {
+			require.InDelta(t, n.Share, n.Copies, 2, "%v: %s", c.zones, n.Node)
+			received += n.Copies * oneIf(slices.Contains(options.Growing, n.Node))
+		}
+		require.Equal(t, received, moved, "%v: copies move only to the joiners", c.zones)
+		_, moved = settle(t, table, PlanOptions{}, 5)
+		require.Zero(t, moved, "%v: nothing moves after the join", c.zones)
+	}
+}
+
 func TestAllCopiesLostIsOffline(t *testing.T) {
 	table := formed(t, testSettings(64, 3), testMembers(6))
 	out := []NodeID{"n1", "n2", "n3"}

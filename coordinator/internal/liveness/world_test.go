@@ -222,7 +222,7 @@ func (w *world) planMoves() {
 	in := &plan.Input{
 		Table: t, View: w.view, Out: w.out(), Preferred: preferredOf(t), Rebalance: weigh.EffectiveLimits(w.state.Control().Rebalance, w.state.Control().Open),
 		Bytes: func(id ring.PartitionID) uint64 { return uint64(w.sizes[id]) }, Weights: weigh.ForPlan(w.state.Weights, w.now), Held: w.held,
-		Intents: w.state.Intents,
+		Intents: w.state.Intents, Growing: plan.Growing(w.state.Control().Open),
 	}
 	if !maps.Equal(in.Out, w.wasOut) {
 		w.wasOut = in.Out

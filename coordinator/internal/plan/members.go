@@ -185,7 +185,7 @@ func (m *Plan) planningTable(
 // placementOptions returns what ring.Plan must know beside the planning table.
 func (m *Plan) placementOptions(in *Input) ring.PlanOptions {
 	options := ring.PlanOptions{Preferred: in.Preferred, Rooms: map[ring.NodeID]ring.Room{}, Bytes: in.Bytes, Weights: in.Weights}
-	options.LookAhead = in.allowsLookahead()
+	options.LookAhead, options.Growing = in.allowsLookahead(), in.Growing
 	options.Intents = map[ring.PartitionID]ring.Intent{}
 	for i := range m.members {
 		c := &m.members[i]

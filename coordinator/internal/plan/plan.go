@@ -30,8 +30,9 @@ type Input struct {
 	Preferred []ring.NodeID        // preferred node of each partition; nil: no preferences
 	Rebalance *kringv1.Rebalance   // limits and the pause, with defaults for zero fields
 	// Held are the nodes of operations that are paused or must wait. No move from or to them starts, except re-replications.
-	Held  map[ring.NodeID]bool
-	Bytes func(ring.PartitionID) uint64 // estimated size of one copy; nil: unknown
+	Held    map[ring.NodeID]bool
+	Growing []ring.NodeID                 // see ring.PlanOptions
+	Bytes   func(ring.PartitionID) uint64 // estimated size of one copy; nil: unknown
 	// Measured has the sizes of the partitions whose primaries have measured them. Only those can count as small.
 	Measured map[ring.PartitionID]uint64
 	Weights  ring.Weights

@@ -150,6 +150,7 @@ func (c *Cluster) nextLogIndex() uint64 {
 // the former, so that one late heartbeat changes no result.
 func (c *Cluster) planInput() *plan.Input {
 	in := c.Input
+	in.Growing = plan.Growing(c.State.Control().Open)
 	in.Table, in.View, in.Intents = c.State.Table.Grouped(), maps.Clone(in.View), c.State.Intents
 	for id, condition := range in.View {
 		if m := in.Table.Member(id); condition.Health == plan.Suspect && m != nil && m.State != ring.MemberDown {

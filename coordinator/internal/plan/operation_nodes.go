@@ -2,6 +2,7 @@ package plan
 
 import (
 	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -19,4 +20,14 @@ func Held(control *state.Control, v View) map[ring.NodeID]bool {
 		held[ring.NodeID(op.GetNodeId())] = true
 	}
 	return held
+}
+
+// Growing returns the nodes for Input.Growing: those of open joins and undrains.
+func Growing(open []*kringv1.Operation) (nodes []ring.NodeID) {
+	for _, op := range open {
+		if op.GetKind() == state.OpJoin || op.GetKind() == state.OpUndrain {
+			nodes = append(nodes, ring.NodeID(op.GetNodeId()))
+		}
+	}
+	return nodes
 }
