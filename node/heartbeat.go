@@ -99,6 +99,7 @@ func (n *Node) buildHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 	n.checker.Report(req)
 	n.delayReporter.addToHeartbeat(req, n.engine, n.moveBudget, n.table.Load(), &stats, next.at)
 	n.diskReads.addToHeartbeat(req)
+	n.diskReads.disk.SetLag(n.delayReporter.stallMeter.MeanLag(diskLagWindow, next.at))
 	n.repairer.Report(req, stats.Stats)
 	*last = next
 	return req
