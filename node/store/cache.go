@@ -99,10 +99,10 @@ func (c *valueCache) get(key cacheKey) (Value, bool) {
 }
 
 // fill caches a value that a read has found in Pebble, unless the counter of its partition is no longer equal to
-// changes.
-func (c *valueCache) fill(p ring.PartitionID, key cacheKey, v *Value, changes uint64) {
+// changes. It reports whether the cache is for such values.
+func (c *valueCache) fill(p ring.PartitionID, key cacheKey, v *Value, changes uint64) (cacheable bool) {
 	if c.cache == nil || p >= ring.MaxPartitions || v.Value == nil || len(v.Value) > maxCachedValueBytes {
-		return
+		return false
 	}
 	c.flushCountMu.RLock()
 	defer c.flushCountMu.RUnlock()
@@ -113,6 +113,7 @@ func (c *valueCache) fill(p ring.PartitionID, key cacheKey, v *Value, changes ui
 		key.key = strings.Clone(key.key)
 		c.cache.Set(key, *v)
 	}
+	return true
 }
 
 // updateAfterFlush updates the cache after staged data of a partition was flushed to Pebble. records contains the encoded

@@ -14,6 +14,7 @@ type cachePurger struct {
 	worker
 	values *valueCache
 	staged *stagingBuffer
+	warmer *cacheWarmer
 	pacer  *pacer.Pacer
 	due    [ring.MaxPartitions]atomic.Bool
 }
@@ -21,6 +22,7 @@ type cachePurger struct {
 // Uncache implements Store.
 func (c *cachePurger) Uncache(id ring.PartitionID) {
 	c.staged.stopServingReads(id)
+	c.warmer.due[id].Store(false)
 	if c.values.everCached[id].Load() {
 		c.due[id].Store(true)
 		c.wake()
@@ -49,5 +51,6 @@ func (c *cachePurger) loop(ctx context.Context) error {
 				break
 			}
 		}
+		c.warmer.restartCounts()
 	}
 }

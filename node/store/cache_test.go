@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	cryptorand "crypto/rand"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
@@ -9,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
@@ -136,6 +138,56 @@ func TestUncacheFreesOnlyItsPartition(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestRepeatedMissesWarmAPartitionThatFits(t *testing.T) {
+	const keys = 300 // they take several batches
+	for _, c := range []struct {
+		name             string
+		cache            int64
+		misses, warmKeys int
+	}{
+		{"it fits", 32 << 20, 8, keys},
+		{"few misses", 32 << 20, 7, 7},
+		{"the cache holds few such partitions", 2 << 20, 8, 8},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h, values := cachedStore(t, c.cache), make([]string, keys)
+			write := func(seq, i int) {
+				value := make([]byte, 1000)
+				_, err := cryptorand.Read(value)
+				require.NoError(t, err)
+				values[i] = string(value)
+				h.Write(3, storetest.Put(uint64(seq), 1, fmt.Sprint(i), values[i]))
+			}
+			hits := func(count int) int {
+				before := h.Stats().CacheHits
+				for i := range count {
+					v, _, err := h.Get(3, fmt.Append(nil, i))
+					require.NoError(t, err)
+					require.Equal(t, values[i], string(v.Value), c.name)
+				}
+				return int(h.Stats().CacheHits - before)
+			}
+			for i := range keys {
+				write(i+1, i)
+			}
+			require.NoError(t, h.Flush())
+			require.Zero(t, hits(c.misses), c.name)
+			<-time.After(time.Second) // the job pauses
+			cached := 0
+			for i := range keys {
+				if _, _, _, known := h.InMemory(3, fmt.Append(nil, i), true); known {
+					cached++
+				}
+			}
+			require.Equal(t, c.warmKeys, cached, c.name)
+
+			write(keys+1, keys-1)
+			require.NoError(t, h.Flush())
+			hits(keys) // a warmed value gives way to a newer one
+		})
+	}
 }
 
 // TestCachedReadsAreNeverOld checks that a read returns no older value than the one that was applied when the read

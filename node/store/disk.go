@@ -71,6 +71,7 @@ type diskStore struct {
 
 	membership
 	cachePurger
+	cacheWarmer cacheWarmer
 
 	flusher    flusher
 	reclaimer  reclaimer
@@ -194,7 +195,10 @@ func newDisk(dir string, options Options) *diskStore {
 	d.manifest.fs, d.manifest.dir = d.options.FS, d.dataDir()
 	d.flushThreshold = jitter(d.options.FlushBytes)
 	d.cache.init(d.options.ValueCacheBytes)
-	d.cachePurger = cachePurger{worker: newWorker(), values: &d.cache, staged: &d.staged, pacer: d.Pacer()}
+	d.cacheWarmer = cacheWarmer{worker: newWorker(), store: d}
+	d.cachePurger = cachePurger{
+		worker: newWorker(), values: &d.cache, staged: &d.staged, warmer: &d.cacheWarmer, pacer: d.Pacer(),
+	}
 	d.initIndex()
 	return d
 }
@@ -367,6 +371,7 @@ func (d *diskStore) start() {
 	d.answers.run(d.log, d.answers.loop)
 	d.indexer.run(d.log, d.indexer.loop)
 	d.cachePurger.run(d.log, d.cachePurger.loop)
+	d.cacheWarmer.run(d.log, d.cacheWarmer.loop)
 }
 
 func (d *diskStore) reportSynced(position uint64, err error) {
@@ -444,6 +449,7 @@ func (d *diskStore) Close() (err error) {
 	}
 	d.pacing.closing.Store(true)
 	d.cachePurger.close()
+	d.cacheWarmer.close()
 	d.indexer.close()
 	d.answers.close()
 	d.pruner.close()

@@ -73,7 +73,10 @@ func (d *diskStore) lookupOnce(p ring.PartitionID, key []byte, maxBytes int, f *
 		f.Value.Value, err = d.valueFiles.appendValue(nil, f.ptr)
 	}
 	if err == nil && !known {
-		d.cache.fill(p, unsafeCacheKey(p, generation, key), &f.Value, changes)
+		cacheable := d.cache.fill(p, unsafeCacheKey(p, generation, key), &f.Value, changes)
+		if cacheable && !f.ptr.separated() {
+			d.cacheWarmer.recordMiss(p)
+		}
 	}
 	return err
 }

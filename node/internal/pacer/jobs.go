@@ -18,6 +18,7 @@ const (
 	Indexing                // reads keys for the range index; urgent on an idle node
 	AnswerGC                // deletes expired answers to idempotency keys; urgent if it falls behind
 	CachePurge              // removes cached values that the node no longer serves; urgent on an idle node
+	CacheWarmUp             // reads partitions into the free part of the cache; never urgent
 	WatchHistory            // reads old changes that no resumed watch selects; urgent on an idle node
 )
 
@@ -42,9 +43,10 @@ var jobRules = [...]pacingRule{
 	// A burst of small listings does not pause.
 	SmallListing: {maxTurn: 4 * ms, maxCredit: 20 * ms},
 	// The index saves more time than it takes.
-	Indexing:   {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 3},
-	CachePurge: {timeSlice: 500 * us, maxTurn: ms, share: 1. / 50},
-	AnswerGC:   {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 3, maxCredit: 50 * ms},
+	Indexing:    {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 3},
+	CachePurge:  {timeSlice: 500 * us, maxTurn: ms, share: 1. / 50},
+	CacheWarmUp: {timeSlice: 500 * us, maxTurn: 2 * ms, share: 1. / 8},
+	AnswerGC:    {timeSlice: ms, maxTurn: 2 * ms, share: 1. / 3, maxCredit: 50 * ms},
 	// A watch that resumes after a short interruption does not pause.
 	WatchHistory: {maxTurn: 10 * ms, share: 1. / 3, maxCredit: 50 * ms},
 }
