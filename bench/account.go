@@ -66,7 +66,8 @@ type opRecord struct {
 	scheduledAt, sentAt, endedAt time.Time
 	code                         kverr.Code // set if the operation failed
 	writtenBytes                 int        // bytes of key and value, for a write
-	readBytes                    int        // size of the value, for a get
+	read                         valueSizes
+	missed, conflict             bool // see opResult
 	connTrace
 }
 

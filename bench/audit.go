@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -204,8 +203,13 @@ func (r *AuditReport) classifyRead(key, want []byte, version uint64, acknowledge
 		r.countError(err)
 	}
 	if err == nil && string(read.Value) != string(want) {
-		_, found.ValueErr = CheckValue(key, read.Value)
-		found.ValueErr = cmp.Or(found.ValueErr, errors.New("a sound value, but not the one that this audit wrote"))
+		// The counter and the size identify a value. Its other bytes differ between builds, and an audit may span an
+		// upgrade.
+		var counter uint64
+		counter, found.ValueErr = CheckValue(key, read.Value)
+		if found.ValueErr == nil && (len(read.Value) != len(want) || counter != valueCounter(want)) {
+			found.ValueErr = errors.New("a sound value, but not the one that this audit wrote")
+		}
 	}
 	verdict, why := acked.Classify(write, found)
 	counts := [...]*uint64{

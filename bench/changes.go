@@ -6,16 +6,15 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/kringdb/kring/internal/table"
 )
 
-// Change is a change of the cluster during a run, with what the run measured around it. Operations of one kind that
-// overlap, such as the joins of three nodes, are one change.
+// Change is a change of the cluster during a run, with what the run measured around it. Changes of one kind that
+// begin and end together, such as the joins of three nodes, are one change.
 type Change struct {
-	// Kind is "failover", or the kind of an operation as the REST API names it, such as "join" or "remove".
+	// Kind is "failover", "failure", "stop", "restart", "return", "sideline", or the kind of an operation as the REST
+	// API names it, such as "join" or "remove".
 	Kind  string   `json:"kind"`
-	Nodes []string `json:"nodes,omitempty"`
+	Nodes []string `json:"nodes,omitempty"` // or coordinators, or gateways
 	// State is "done", "canceled" or "failed". It is "running" if the run did not see the end.
 	State string `json:"state"`
 	// At is the start, in seconds since the measured part began; negative if the change began earlier.
@@ -44,6 +43,12 @@ type Period struct {
 
 const (
 	kindFailover = "failover"
+	kindFailure  = "failure" // without a failover
+	kindStop     = "stop"
+	kindRestart  = "restart"
+	kindReturn   = "return" // after a failure, without a restart
+	kindSideline = "sideline"
+
 	stateRunning = "running"
 	stateDone    = "done"
 
@@ -58,11 +63,24 @@ type clusterChange struct {
 	begin, end  time.Time // end is zero while it runs
 }
 
-// mergeOverlapping joins the changes of one kind that overlap. It returns them in the order of their starts.
-func mergeOverlapping(changes []clusterChange) (merged []clusterChange) {
+// maxSimultaneousGap is how far apart the starts, and the ends, of simultaneous changes may be.
+const maxSimultaneousGap = 5 * time.Second
+
+// isSimultaneous reports whether a later change is a part of c. An overlap does not suffice: an operation that only
+// waits overlaps all later ones.
+func (c *clusterChange) isSimultaneous(later *clusterChange) bool {
+	together := later.begin.Sub(c.begin) <= maxSimultaneousGap && later.end.Sub(c.end).Abs() <= maxSimultaneousGap
+	if c.kind == kindRestart { // the polls make those of a quick rolling restart overlap
+		together = together && later.end.Equal(c.end)
+	}
+	return together && c.kind == later.kind && c.state == later.state && !c.end.Before(later.begin)
+}
+
+// mergeSimultaneous returns the changes in the order of their starts, with simultaneous ones joined.
+func mergeSimultaneous(changes []clusterChange) (merged []clusterChange) {
 	slices.SortStableFunc(changes, func(a, b clusterChange) int { return a.begin.Compare(b.begin) })
 	for _, c := range changes {
-		i := slices.IndexFunc(merged, func(m clusterChange) bool { return m.kind == c.kind && !m.end.Before(c.begin) })
+		i := slices.IndexFunc(merged, func(m clusterChange) bool { return m.isSimultaneous(&c) })
 		if i < 0 {
 			merged = append(merged, c)
 			continue
@@ -70,9 +88,6 @@ func mergeOverlapping(changes []clusterChange) (merged []clusterChange) {
 		m := &merged[i]
 		m.nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.nodes, c.nodes))))
 		m.end = latest(m.end, c.end)
-		if m.state == stateDone || c.state == stateRunning {
-			m.state = c.state
-		}
 	}
 	return merged
 }
@@ -91,14 +106,14 @@ func (r *Recorder) measureChanges(seen []clusterChange, stopped time.Time) (chan
 	})
 	for i := range seen {
 		switch c := &seen[i]; {
-		case c.kind == kindFailover:
+		case c.kind == kindFailover || c.kind == kindFailure || c.kind == kindSideline:
 			c.begin, c.end = r.extendToStall(c.begin, c.end)
 		case c.end.IsZero():
 			c.end = stopped
 		}
 	}
 	var borders []float64
-	for _, c := range mergeOverlapping(seen) {
+	for _, c := range mergeSimultaneous(seen) {
 		at, duration := c.begin.Sub(r.measureStart).Seconds(), c.end.Sub(c.begin).Seconds()
 		changes = append(changes, Change{Kind: c.kind, Nodes: c.nodes, State: c.state, At: at, Duration: duration})
 		borders = append(borders, at, at+duration)
@@ -162,7 +177,7 @@ func (p *Period) cells() []string {
 // changeNouns has the kinds whose names in the REST API are no nouns.
 var changeNouns = map[string]string{
 	"remove": "removal", "replace": "replacement", "set_weight": "new weight", "set_zone": "new zone",
-	"set_replication": "new replication", "set_groups": "new groups",
+	"set_replication": "new replication", "set_groups": "new groups", kindSideline: "sidelining",
 }
 
 // String names the change and its duration, as in "join of n4, 3.2 s".
@@ -182,10 +197,4 @@ func (c Change) String() string {
 		return fmt.Sprintf("%s, not done after %.1f s", text, c.Duration)
 	}
 	return fmt.Sprintf("%s, %s after %.1f s", text, c.State, c.Duration)
-}
-
-func (p *Printer) printChanges(r *Result) {
-	if header, rows := r.ChangeTable(); len(rows) > 0 {
-		p.printf("\n%s", table.Table{Header: header, Rows: rows}.Text())
-	}
 }

@@ -19,7 +19,8 @@ type scriptedCluster struct {
 	clockAhead time.Duration
 	script     []scriptedOperation
 	diesAt     float64 // n2 dies then; 0: never
-	refusal    error   // of operations
+	membersAt  func(now float64) []memberState
+	refusal    error // of operations
 }
 
 type scriptedOperation struct {
@@ -87,8 +88,16 @@ func (c *scriptedCluster) operations(context.Context) (all []clusterOperation, _
 	return all, c.refusal
 }
 
-func (c *scriptedCluster) silences(context.Context) (map[string]time.Duration, error) {
-	return map[string]time.Duration{"n2": time.Duration((c.now() - c.diesAt) * float64(time.Second))}, nil
+func (c *scriptedCluster) members(context.Context) ([]memberState, error) {
+	if c.membersAt != nil {
+		return c.membersAt(c.now()), nil
+	}
+	n2 := memberState{role: roleNode, id: "n2"}
+	if c.diesAt > 0 && c.now() > c.diesAt {
+		n2.silence = time.Duration((c.now() - c.diesAt) * float64(time.Second))
+		n2.down = c.now() >= c.diesAt+detectionSeconds
+	}
+	return []memberState{n2}, nil
 }
 
 func (c *scriptedCluster) run(t *testing.T, seconds int) (r *Result) {

@@ -6,7 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"reflect"
 	"slices"
+	"strings"
+
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // Difference compares one figure between two sets of runs.
@@ -90,6 +94,7 @@ const (
 	maxFalseAlarmRate = 0.05
 	// minSecondsForVariance is how many seconds of a single run can stand in for repeats.
 	minSecondsForVariance = 3
+	suggestedRepeats      = 5
 )
 
 // Diff compares runs b with runs a. bound is the fraction by which b may be worse, such as 0.05. Diff skips figures
@@ -120,9 +125,14 @@ func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err 
 		d.setVerdict(bound, blind)
 		all = append(all, d)
 	}
+	if slices.ContainsFunc(all, func(d Difference) bool { return d.Verdict == verdictUnknown }) && !blind {
+		notes = append(notes, fmt.Sprintf("%q: with %s before and %d after, such a ratio may be chance; "+
+			"measure each side with --repeat %d", verdictUnknown, wording.Plural(len(a), "run"), len(b),
+			max(suggestedRepeats, 2*min(len(a), len(b)))))
+	}
 	failures := compareFailures(a, b)
 	if len(all) == 0 && !failures.Regression {
-		return nil, nil, errors.New("the results have no figure in common: compare runs in which operations succeeded, and no sweeps")
+		return nil, nil, errors.New("the results have no figure in common: compare runs in which operations succeeded")
 	}
 	all = append(all, failures, compareOutages(a, b))
 	regressed := slices.ContainsFunc(all, func(d Difference) bool { return d.Regression })
@@ -163,13 +173,16 @@ func checkComparable(runs []*Result) (notes []string, err error) {
 			return nil, fmt.Errorf("a result has format %d, this program reads %d", r.Format, ResultFormat)
 		}
 		if x, y := asked(first), asked(r); x != y {
-			return nil, fmt.Errorf("the runs were not asked for the same: %+v and %+v", x, y)
+			return nil, fmt.Errorf("the runs were not asked for the same: %s", describeMismatch(x, y))
 		}
 		if (first.Settings.Hot == nil) != (r.Settings.Hot == nil) || first.Settings.Hot != nil && *first.Settings.Hot != *r.Settings.Hot {
 			return nil, errors.New("the runs had different hotspots")
 		}
 		if r.Target.Name != first.Target.Name {
 			note(fmt.Sprintf("the targets differ: %s and %s", first.Target.Name, r.Target.Name))
+		}
+		if x, y := first.MeanReadBytes, r.MeanReadBytes; min(x, y) > 0 && max(x, y) > maxUnchangedFactor*min(x, y) {
+			note("the runs read values of different sizes: give both sides --load")
 		}
 		if r.Machine != first.Machine {
 			note("the runs are from different machines, or kernels")
@@ -185,6 +198,32 @@ func checkComparable(runs []*Result) (notes []string, err error) {
 		}
 	}
 	return notes, nil
+}
+
+// describeMismatch names the settings that differ, as in "keys 100 and 200".
+func describeMismatch(a, b Settings) string {
+	var parts []string
+	x, y := reflect.ValueOf(a), reflect.ValueOf(b)
+	for field := range x.Type().Fields() {
+		if first, second := x.FieldByIndex(field.Index), y.FieldByIndex(field.Index); !first.Equal(second) {
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			parts = append(parts, fmt.Sprintf("%s %q and %q", name, fmt.Sprint(first), fmt.Sprint(second)))
+		}
+	}
+	return strings.Join(parts, "; ")
+}
+
+// Format returns A or B as text.
+func (d *Difference) Format(value float64) string {
+	switch {
+	case strings.HasSuffix(d.Figure, "(bytes)"):
+		return wording.Size(uint64(math.Round(value)))
+	case value >= 1000:
+		return formatCount(value)
+	}
+	const significantDigits = 4
+	decimals := significantDigits - 1 - int(math.Floor(math.Log10(cmp.Or(value, 1))))
+	return strings.TrimSuffix(strings.TrimRight(fmt.Sprintf("%.*f", max(1, decimals), value), "0"), ".")
 }
 
 // wholeSeconds returns the seconds of a run without a short one at its end.
@@ -247,6 +286,9 @@ func (d *Difference) narrowInterval(least float64) {
 // maxLogMargin keeps an interval finite, as JSON needs it.
 const maxLogMargin = 20
 
+// maxUnchangedFactor is the largest ratio of repeated runs that counts as no change if its interval includes 1.
+const maxUnchangedFactor = 1.25
+
 // setVerdict sets the verdict. If blind is set, a ratio without an interval counts as a change.
 func (d *Difference) setVerdict(bound float64, blind bool) {
 	worse := d.Ratio // factor by which b is worse; below 1 it is better
@@ -254,8 +296,17 @@ func (d *Difference) setVerdict(bound float64, blind bool) {
 		worse = 1 / d.Ratio
 	}
 	switch {
-	case worse == 1, d.Low != nil && *d.Low <= 1 && *d.High >= 1:
+	case worse == 1:
 		d.Verdict = verdictSame
+	case d.Low != nil && *d.Low <= 1 && *d.High >= 1:
+		d.Verdict = verdictSame
+		small := 1 + bound
+		if min(d.RunsA, d.RunsB) > 1 {
+			small = max(small, maxUnchangedFactor)
+		}
+		if max(worse, 1/worse) > small { // the runs cannot show this change, which does not mean that there is none
+			d.Verdict = verdictUnknown
+		}
 	case d.Low == nil && !blind:
 		d.Verdict = verdictUnknown
 	case worse > 1+bound:

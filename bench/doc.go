@@ -24,7 +24,8 @@
 // # Correctness
 //
 // Every value carries a checksum keyed with its key, and a counter that is unique in the run (AppendValue). An answer
-// with the wrong bytes counts as the error "corrupt". Errors are counted by kverr name. The latency of successful
+// with the wrong bytes counts as the error "corrupt", and so does one that contradicts an earlier answer (keyHistory).
+// Errors are counted by kverr name. The latency of successful
 // operations excludes them. Result.Generator reports where the generator itself could not keep up.
 //
 // # Limits

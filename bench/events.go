@@ -94,6 +94,7 @@ func (p *eventPoller) startPolling(ctx context.Context, to *Recorder) (stop func
 	return func() {
 		cancel()
 		<-ended
+		p.changes.lastMembersPollAt = time.Time{}
 		p.pollWithRetries(context.WithoutCancel(ctx), to)
 	}
 }
@@ -131,7 +132,8 @@ func (p *eventPoller) poll(ctx context.Context, to *Recorder) {
 	p.eventsLost = p.eventsLost || p.lastEventIDKnown && answer.Lost
 	p.lastEventID, p.lastEventIDKnown, p.lastPollAt = max(p.lastEventID, answer.Newest), true, asked
 	p.changes.outdated = p.changes.outdated || answer.Lost
-	p.dateFailovers(ctx, p.changes.failovers[knownFailovers:])
+	p.pollMembers(ctx)
+	p.changes.dateFailovers(p.changes.failovers[knownFailovers:])
 	p.pollOperations(ctx)
 }
 
@@ -166,6 +168,8 @@ func (p *eventPoller) notes() []string {
 		return []string{"joins and removals are not recorded: " + operationsRefused}
 	case p.changes.lastErr != nil:
 		return []string{fmt.Sprintf("joins and removals may be missing, or shown as not done: %v", p.changes.lastErr)}
+	case p.changes.membersErr != nil:
+		return []string{fmt.Sprintf("restarts and failures of members may be missing: %v", p.changes.membersErr)}
 	case p.eventsLost:
 		return []string{"some of the cluster's events are missing, because there were too many"}
 	}

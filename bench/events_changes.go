@@ -19,8 +19,7 @@ type stateSource interface {
 	movesLeft(ctx context.Context) (int, error)
 	// operations returns the open operations, and the newest of those that have ended.
 	operations(ctx context.Context) ([]clusterOperation, error)
-	// silences returns the time since the last heartbeat of each node.
-	silences(ctx context.Context) (map[string]time.Duration, error)
+	members(ctx context.Context) ([]memberState, error)
 }
 
 // clusterOperation is an operation as the REST API has it. Its times are those of the coordinators.
@@ -34,19 +33,23 @@ type clusterOperation struct {
 	Ended   time.Time `json:"ended"` // zero while it is open
 }
 
-// changeLog has the changes that a run has seen. Each has an event, so maxEvents bounds them too.
+// changeLog has the changes that a run has seen. maxEvents bounds each of its lists.
 type changeLog struct {
 	operations map[uint64]clusterChange // by ID; nil until the first answer
 	failovers  []clusterChange          // each ends with the coordinators' decision
 	outdated   bool                     // an operation may have begun or ended since the last answer
 	lastErr    error
+
+	members           map[string]*memberLog // by role and ID
+	lastMembersPollAt time.Time
+	membersErr        error
 }
 
 func (l *changeLog) all() (changes []clusterChange) {
 	for _, id := range slices.Sorted(maps.Keys(l.operations)) {
 		changes = append(changes, l.operations[id])
 	}
-	return append(changes, l.failovers...)
+	return slices.Concat(changes, l.failovers, l.memberChanges())
 }
 
 // pollOperations reads the operations if an event may have changed them. It asks at no other time, because the leader
@@ -92,19 +95,11 @@ func (p *eventPoller) changeOf(op clusterOperation) clusterChange {
 
 // dateFailovers moves the start of new failovers back to the last heartbeat of their node. Without an answer, only the
 // operations that have waited show that start.
-func (p *eventPoller) dateFailovers(ctx context.Context, failovers []clusterChange) {
-	source, ok := p.source.(stateSource)
-	if !ok || len(failovers) == 0 {
-		return
-	}
-	silences, err := source.silences(ctx)
-	if err != nil {
-		return
-	}
+func (l *changeLog) dateFailovers(failovers []clusterChange) {
 	for i := range failovers {
 		for _, node := range failovers[i].nodes {
-			if silent := silences[node]; silent > time.Since(failovers[i].begin) {
-				failovers[i].begin = time.Now().Add(-silent)
+			if m := l.members[roleNode+node]; m != nil && m.lastSeenAt.Before(failovers[i].begin) {
+				failovers[i].begin = m.lastSeenAt
 			}
 		}
 	}
@@ -134,23 +129,6 @@ func (t *REST) operations(ctx context.Context) ([]clusterOperation, error) {
 	return list.Operations, err
 }
 
-func (t *REST) silences(ctx context.Context) (map[string]time.Duration, error) {
-	var members struct {
-		Nodes []struct {
-			Node   string
-			Report struct {
-				MillisAgo int64 `json:"heartbeat_ms_ago"`
-			}
-		}
-	}
-	err := t.getJSON(ctx, "/v1/cluster/members", "", &members)
-	silences := map[string]time.Duration{}
-	for _, n := range members.Nodes {
-		silences[n.Node] = time.Duration(n.Report.MillisAgo) * time.Millisecond
-	}
-	return silences, err
-}
-
 // restName returns the word of the REST API for a value of an enum.
 func restName(value interface{ String() string }, prefix string) string {
 	return strings.ToLower(strings.TrimPrefix(value.String(), prefix))
@@ -171,14 +149,4 @@ func (t *Client) operations(ctx context.Context) (all []clusterOperation, err er
 		all = append(all, one)
 	}
 	return all, err
-}
-
-func (t *Client) silences(ctx context.Context) (map[string]time.Duration, error) {
-	resp, err := t.client.Coordinators().GetCluster(ctx)
-	silences := map[string]time.Duration{}
-	for _, n := range resp.GetNodes() {
-		node := n.GetMember().GetNodeId()
-		silences[node] = time.Duration(n.GetLastHeartbeatMillisAgo()) * time.Millisecond
-	}
-	return silences, err
 }

@@ -39,6 +39,19 @@ func (h histogram) count() int64 {
 	return h.TotalCount()
 }
 
+// countAbove returns the number of values above d.
+func (h histogram) countAbove(d time.Duration) (n uint64) {
+	if h.count() == 0 {
+		return 0
+	}
+	for _, bar := range h.Distribution() {
+		if bar.From > int64(d) {
+			n += uint64(bar.Count)
+		}
+	}
+	return n
+}
+
 // rankOf returns the rank of a quantile among n values. It rounds as HdrHistogram does.
 func rankOf(quantile float64, n int64) int64 { return int64(quantile*float64(n) + 0.5) }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"sync/atomic"
 
 	"github.com/kringdb/kring/proto/kverr"
@@ -36,8 +35,13 @@ func (r KeyRange) parseKeyNumber(key []byte) (number uint64, ok bool) {
 	if !ok || len(digits) != keyDigits {
 		return 0, false
 	}
-	number, err := strconv.ParseUint(string(digits), 10, 64)
-	return number, err == nil
+	for _, digit := range digits { // listings parse every key, and strconv takes several times as long
+		if digit < '0' || digit > '9' {
+			return 0, false
+		}
+		number = 10*number + uint64(digit-'0')
+	}
+	return number, true
 }
 
 func (r KeyRange) validate() error {

@@ -32,9 +32,9 @@ func TestSurveyRepairsWhatEarlierRunsLeft(t *testing.T) {
 	require.NoError(t, err)
 
 	mix := mixOf(t, "get", 200, 32)
-	s, err := TakeSurvey(t.Context(), target, mix, nil)
+	s, err := TakeSurvey(t.Context(), target, mix.KeySet, nil)
 	require.NoError(t, err)
-	assert.Equal(t, []uint64{180, 20, 0}, []uint64{s.Missing, s.OtherSize, s.Foreign})
+	assert.Equal(t, []uint64{180, 0}, []uint64{s.Missing, s.Foreign})
 	loaded, err := s.Load(t.Context(), target, nil)
 	require.NoError(t, err)
 	assert.EqualValues(t, 180, loaded.Keys)
@@ -47,7 +47,7 @@ func TestKeysOfApplicationsSurvive(t *testing.T) {
 	for key, value := range theirs {
 		target.set([]byte(key), []byte(value))
 	}
-	s, err := TakeSurvey(t.Context(), target, mix, nil)
+	s, err := TakeSurvey(t.Context(), target, mix.KeySet, nil)
 	require.NoError(t, err)
 	assert.EqualValues(t, 3, s.Foreign)
 	assert.Equal(t, "user000000000001", s.FirstForeign)

@@ -80,7 +80,8 @@ func Load(ctx context.Context, c LoadConfig) (Loaded, error) {
 		i = c.First + bits.Rem64(high, low, c.Keys.Count)
 		b.seed.Seed(c.Seed, i)
 		b.key = c.Keys.Append(b.key[:0], i)
-		b.value = AppendValue(b.value[:0], b.key, loadCounterBase+i, c.Sizes.next(rand.New(&b.seed)))
+		size := c.Sizes.next(rand.New(&b.seed))
+		b.value = appendValue(b.value[:0], b.key, loadCounterBase+i, size, c.Sizes.Compressible)
 		err := retry(ctx, c.Attempts, func() error {
 			_, err := c.Target.Put(ctx, b.key, b.value)
 			return err

@@ -16,7 +16,7 @@ func (r KeyRange) hasBenchValue(k storedKey) bool {
 	switch {
 	case r.Counters:
 		number, err := strconv.ParseUint(string(k.value), 10, 63)
-		return err == nil && number >= counterStart(k.key) && number < counterStart(k.key)+maxIncrements
+		return err == nil && isCounterValue(k.key, number)
 	case len(k.value) == 0:
 		return r.Empty
 	case len(k.value) < MinValueSize:
@@ -35,6 +35,8 @@ func counterStart(key []byte) uint64 {
 	const first, choices = 7_000_000, 1_000_000
 	return (first + xxhash.Sum64(key)%choices) * maxIncrements
 }
+
+func isCounterValue(key []byte, number uint64) bool { return number-counterStart(key) < maxIncrements }
 
 // ForeignKeys counts the keys with a value that the harness did not write. FirstForeign is one of them.
 type ForeignKeys struct {
@@ -61,8 +63,8 @@ func FindForeignKeys(ctx context.Context, t Target, keys KeyRange, onSecond func
 }
 
 // WasLoaded reports whether samples from all parts of m's keys are complete, and have the values of the harness. An
-// earlier load has then checked all keys. It is false for a mix that inserts further keys.
-func WasLoaded(ctx context.Context, t Target, m *Mix) (bool, error) {
+// earlier load has then checked all keys. It is false for a set that gets inserts.
+func WasLoaded(ctx context.Context, t Target, m *KeySet) (bool, error) {
 	const samples, sampleKeys = 8, 256
 	all := m.Range()
 	if m.hasOpKind(OpInsert) || all.Count <= samples*sampleKeys { // a survey of so few takes no longer

@@ -14,12 +14,12 @@ import (
 func TestTargetWithoutListingsKeepsForeignKeys(t *testing.T) {
 	target := NewMemory()
 	target.set([]byte("user000000000012"), []byte("theirs"))
-	s, err := TakeSurvey(t.Context(), target, mixOf(t, "put", 20, 32), nil)
+	s, err := TakeSurvey(t.Context(), target, mixOf(t, "put", 20, 32).KeySet, nil)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, s.Foreign)
 
 	mix := mixOf(t, "d", 10, 32)
-	s, err = TakeSurvey(t.Context(), target, mix, nil)
+	s, err = TakeSurvey(t.Context(), target, mix.KeySet, nil)
 	require.NoError(t, err)
 	_, err = s.Load(t.Context(), target, nil)
 	require.NoError(t, err)
@@ -51,12 +51,12 @@ func TestSamplesShowOnlyACompleteLoad(t *testing.T) {
 	const keys = 10_000
 	target, mix := NewMemory(), mixOf(t, "a", keys, 32)
 	wasLoaded := func(m *Mix) bool {
-		loaded, err := WasLoaded(t.Context(), target, m)
+		loaded, err := WasLoaded(t.Context(), target, m.KeySet)
 		require.NoError(t, err)
 		return loaded
 	}
 	require.False(t, wasLoaded(mix))
-	s, err := TakeSurvey(t.Context(), target, mix, nil)
+	s, err := TakeSurvey(t.Context(), target, mix.KeySet, nil)
 	require.NoError(t, err)
 	_, err = s.Load(t.Context(), target, nil)
 	require.NoError(t, err)

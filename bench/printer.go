@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kringdb/kring/internal/table"
 	"github.com/kringdb/kring/internal/wording"
 )
 
@@ -92,7 +93,10 @@ func (p *Printer) Figures(r *Result) {
 			p.printf(", %d due in the last moment", last)
 		}
 	}
-	p.printf("\n\n%-16s %9s %9s %9s %9s %9s %9s %9s %9s\n", "", "count", "mean", "p50", "p90", "p99", "p99.9", "p99.99", "max")
+	p.printf("\n")
+	p.printTable(r.KindTable())
+	p.printf("\n%-17s %9s %9s %9s %9s %9s %9s %9s %9s\n",
+		"", "count", "mean", "p50", "p90", "p99", "p99.9", "p99.99", "max")
 	for _, name := range slices.Sorted(maps.Keys(r.Kinds)) {
 		p.printLatencyRow(name+" latency", r.Kinds[name].Latency)
 		if r.Settings.Loop == "open" || r.Settings.Connections > 0 && r.Settings.Connections < r.Settings.Workers {
@@ -100,7 +104,8 @@ func (p *Printer) Figures(r *Result) {
 		}
 	}
 	p.printLatencyRow("failed after", r.FailedAfter)
-	p.printChanges(r)
+	p.printTable(r.StageTable())
+	p.printTable(r.ChangeTable())
 	p.printProcesses(r)
 	g := r.Generator
 	p.printf("\ngenerator: %.1f CPU seconds, %.0f%% of what it may use\n", g.CPUSeconds, 100*g.CPUShare)
@@ -108,6 +113,33 @@ func (p *Printer) Figures(r *Result) {
 		p.printf("note: %s\n", n)
 	}
 	p.printThresholds(r.Thresholds)
+}
+
+func (p *Printer) printTable(header []string, rows [][]string) {
+	if len(rows) > 0 {
+		p.printf("\n%s", table.Table{Header: header, Rows: rows}.Text())
+	}
+}
+
+// KindTable returns the rate and the outcomes of each kind of operation as text. It has no rows if the totals of the
+// run say the same.
+func (r *Result) KindTable() (header []string, rows [][]string) {
+	for _, name := range slices.Sorted(maps.Keys(r.Kinds)) {
+		k, remarks := r.Kinds[name], []string{}
+		if k.Misses > 0 {
+			remarks = append(remarks, formatCount(float64(k.Misses))+" found a deleted key")
+		}
+		if k.Conflicts > 0 {
+			remarks = append(remarks, formatCount(float64(k.Conflicts))+" met a conflict")
+		}
+		if len(r.Kinds) > 1 || len(remarks) > 0 {
+			rows = append(rows, []string{
+				name, fmt.Sprintf("%.1f", r.RateOf(k)), formatMicros(k.Latency.P50), formatMicros(k.Latency.P99),
+				formatErrors(k.Errors), strings.Join(remarks, ", "),
+			})
+		}
+	}
+	return []string{"operation", "ops/s", "p50", "p99", "errors", ""}, rows
 }
 
 // valuesText describes the values of the run. Reads return what earlier runs have left, whatever size was asked for.
@@ -119,7 +151,11 @@ func (r *Result) valuesText() string {
 	case r.MeanReadBytes == 0 || r.MeanReadBytes == float64(s.ValueSize):
 		return "values of " + s.ValueSizes + " bytes"
 	}
-	return fmt.Sprintf("values of %s bytes asked for, %.0f read on average", s.ValueSizes, r.MeanReadBytes)
+	text := fmt.Sprintf("values of %s bytes asked for, %.0f read on average", s.ValueSizes, r.MeanReadBytes)
+	if r.MinReadBytes < r.MaxReadBytes {
+		text += fmt.Sprintf(" (%d to %d)", r.MinReadBytes, r.MaxReadBytes)
+	}
+	return text
 }
 
 func (p *Printer) printThresholds(all []Threshold) {
@@ -149,6 +185,8 @@ func (r *Result) rateVerdict() string {
 	switch {
 	case r.Settings.Loop != "open":
 		reached += " reached"
+	case len(r.Stages) > 0:
+		reached = r.stagesVerdict()
 	case r.Held():
 		reached = formatCount(r.Settings.Rate) + "/s held"
 	default:
@@ -228,11 +266,14 @@ func (p *Printer) printLatencyRow(name string, s Summary) {
 	if s.Count == 0 {
 		return
 	}
-	p.printf("%-16s %9d %9s %9s %9s %9s %9s %9s %9s\n", name, s.Count, formatMicros(s.Mean), formatMicros(s.P50),
+	p.printf("%-17s %9d %9s %9s %9s %9s %9s %9s %9s\n", name, s.Count, formatMicros(s.Mean), formatMicros(s.P50),
 		formatMicros(s.P90), formatMicros(s.P99), formatMicros(s.P999), formatMicros(s.P9999), formatMicros(s.Max))
 }
 
 func loopText(s Settings) string {
+	if s.Stages != "" {
+		return fmt.Sprintf("open loop in the stages %s, at most %d under way", s.Stages, s.Workers)
+	}
 	if s.Loop == "open" {
 		return fmt.Sprintf("open loop at %.0f/s, at most %d under way", s.Rate, s.Workers)
 	}

@@ -96,6 +96,7 @@ func (c *RatioConfig) runRound(ctx context.Context, n int) (Round, error) {
 func (c *RatioConfig) measureTarget(ctx context.Context, t Target) (*Result, error) {
 	runner, err := NewRunner(Config{
 		Target: t, Workload: c.Workload, Pace: Pace{Workers: c.Workers}, WarmUp: c.WarmUp, Duration: c.Duration,
+		Unverified: true, // the values of other servers have no checksum
 	})
 	if err != nil {
 		return nil, err

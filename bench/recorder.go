@@ -42,10 +42,10 @@ type Second struct {
 
 // Recorder collects operations and events. Workers are spread over shards, so that they rarely contend for a lock.
 type Recorder struct {
-	measureStart time.Time
-	shards       []shard
-	histogramLog *HistogramLog // nil for no log
-	targetRate   float64       // 0 in a closed loop
+	measureStart  time.Time
+	shards        []shard
+	histogramLog  *HistogramLog // nil for no log
+	scheduledRate func(from, to time.Time) float64
 
 	// mu guards the fields below. It is locked before a shard's lock, never after it.
 	mu             sync.Mutex
@@ -77,9 +77,10 @@ type opStats struct {
 	wakeLag              histogram // how late the generator woke up for slots that it waited for
 	errors               map[kverr.Code]uint64
 	errorsByKind         [kindCount]map[kverr.Code]uint64
-	totalOps             uint64 // all operations, whatever their outcome
-	userBytes            uint64 // bytes of keys and values in successful writes
-	reads, readBytes     uint64 // successful gets, and the bytes of their values
+	totalOps             uint64            // all operations, whatever their outcome
+	userBytes            uint64            // bytes of keys and values in successful writes
+	read                 valueSizes        // of the values that successful operations returned
+	misses, conflicts    [kindCount]uint64 // see opResult
 	interruptedOps       uint64
 	interruptedUnsentOps uint64
 	queuedForConnOps     uint64 // operations that found all connections in use
@@ -92,6 +93,7 @@ type opStats struct {
 
 func newRecorder(start time.Time) *Recorder {
 	r := &Recorder{measureStart: start, lastTick: start, shards: make([]shard, min(16, 2*runtime.GOMAXPROCS(0)))}
+	r.scheduledRate = func(_, _ time.Time) float64 { return 0 }
 	for i := range r.shards {
 		r.shards[i].current, r.shards[i].spare = new(opStats), new(opStats)
 	}
@@ -161,7 +163,7 @@ func (r *Recorder) finishSecond(now time.Time, outstanding int, scheduled uint64
 	if s.Length > 0 {
 		s.PerSecond = float64(s.Operations) / s.Length
 	}
-	s.Outstanding, s.Rate = outstanding, r.targetRate
+	s.Outstanding, s.Rate = outstanding, r.scheduledRate(r.lastTick, now)
 	s.Unsent += scheduled - min(scheduled, r.total.totalOps)
 	s.Moved, s.MovesLeft, r.moveProgress.Moved = r.moveProgress.Moved, r.moveProgress.MovesLeft, 0
 	s.Events = append(s.Events, r.events[r.reportedEvents:]...)
@@ -199,8 +201,12 @@ func (o *opStats) add(e *opRecord) {
 		ensureHistogram(&o.latency[e.kind]).record(e.latency())
 		ensureHistogram(&o.serviceTime[e.kind]).record(e.endedAt.Sub(e.sentAt))
 		o.userBytes += uint64(e.writtenBytes)
-		if e.kind == OpGet {
-			o.reads, o.readBytes = o.reads+1, o.readBytes+uint64(e.readBytes)
+		o.read.merge(e.read)
+		if e.missed {
+			o.misses[e.kind]++
+		}
+		if e.conflict {
+			o.conflicts[e.kind]++
 		}
 	case outcomeFailed:
 		ensureHistogram(&o.failedLatency).record(e.latency())
@@ -236,6 +242,8 @@ func (o *opStats) merge(from *opStats) {
 	for k := range kindCount {
 		mergeHistogram(&o.latency[k], from.latency[k])
 		mergeHistogram(&o.serviceTime[k], from.serviceTime[k])
+		o.misses[k] += from.misses[k]
+		o.conflicts[k] += from.conflicts[k]
 		for code, n := range from.errorsByKind[k] {
 			addErrorCount(&o.errorsByKind[k], code, n)
 		}
@@ -249,7 +257,7 @@ func (o *opStats) merge(from *opStats) {
 	}
 	o.totalOps += from.totalOps
 	o.userBytes += from.userBytes
-	o.reads, o.readBytes = o.reads+from.reads, o.readBytes+from.readBytes
+	o.read.merge(from.read)
 	o.interruptedOps += from.interruptedOps
 	o.interruptedUnsentOps += from.interruptedUnsentOps
 	o.queuedForConnOps += from.queuedForConnOps

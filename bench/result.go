@@ -38,6 +38,8 @@ type Result struct {
 	Generator   Generator         `json:"generator"`
 	Events      []Event           `json:"events"`
 	Seconds     []Second          `json:"seconds"`
+	// Stages has the figures of each of Config.Stages that the run has reached.
+	Stages []StageResult `json:"stages,omitempty"`
 	// Changes has the joins, removals, other operations and failovers that the run has seen through Config.Events.
 	Changes []Change `json:"changes,omitempty"`
 	// Account is nil in the results of earlier releases.
@@ -49,9 +51,11 @@ type Result struct {
 	ProcessSeconds  []ProcessSecond `json:"process_seconds,omitempty"`
 	UserBytes       uint64          `json:"user_bytes_written"`
 	DiskPerUserByte float64         `json:"disk_bytes_per_user_byte,omitempty"`
-	// MeanReadBytes is the mean size of the values that single reads returned. Earlier runs may have left other sizes
-	// than Settings.ValueSizes.
+	// MeanReadBytes, MinReadBytes and MaxReadBytes are the sizes of the values that the target returned. Earlier runs
+	// may have left other sizes than Settings.ValueSizes.
 	MeanReadBytes float64 `json:"mean_read_value_bytes,omitempty"`
+	MinReadBytes  uint64  `json:"min_read_value_bytes,omitempty"`
+	MaxReadBytes  uint64  `json:"max_read_value_bytes,omitempty"`
 	// FewestOfAWorker is the smallest number of operations that a worker of a closed loop has completed in the measured
 	// part. If it is 0, a worker has made no progress.
 	FewestOfAWorker uint64 `json:"fewest_of_a_worker,omitempty"`
@@ -63,9 +67,14 @@ type Result struct {
 
 // ByKind holds the figures of one kind of operation in a Result.
 type ByKind struct {
-	Latency Summary           `json:"latency"` // measured from the intended start
-	Service Summary           `json:"service"` // measured from the real start
-	Errors  map[string]uint64 `json:"errors,omitempty"`
+	Latency   Summary           `json:"latency"` // measured from the intended start
+	Service   Summary           `json:"service"` // measured from the real start
+	Errors    map[string]uint64 `json:"errors,omitempty"`
+	PerSecond float64           `json:"operations_per_second"`
+	// Misses counts the successful operations that found a key absent which the workload had deleted. Conflicts counts
+	// those of OpCAS whose condition failed.
+	Misses    uint64 `json:"misses,omitempty"`
+	Conflicts uint64 `json:"conflicts,omitempty"`
 }
 
 // Settings are the settings of a run.
@@ -77,9 +86,11 @@ type Settings struct {
 	Hot          *Hot         `json:"hot,omitempty"`              // set for the distribution Hotspot
 	ValueSize    int          `json:"value_size_bytes,omitempty"` // set if all values have one size
 	ValueSizes   string       `json:"value_sizes,omitempty"`      // the form that ParseSizes reads
+	Compressible float64      `json:"compressible,omitempty"`
 	Seed         uint64       `json:"seed,omitempty"`
-	Loop         string       `json:"loop"` // open or closed
-	Rate         float64      `json:"rate,omitempty"`
+	Loop         string       `json:"loop"`             // open or closed
+	Rate         float64      `json:"rate,omitempty"`   // with Stages, their mean
+	Stages       string       `json:"stages,omitempty"` // the form that ParseStages reads
 	Workers      int          `json:"workers"`
 	// Connections is the total for all addresses, at most Workers; 0 if not known.
 	Connections int     `json:"connections,omitempty"`
@@ -104,7 +115,12 @@ func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Resu
 		Kinds: map[string]ByKind{}, Events: append([]Event{}, rec.events...), Seconds: append([]Second{}, rec.seconds...),
 	}
 	res.Account, res.Throughput = b.computeAccount()
-	res.Failed = res.Account.Failed
+	res.Failed, res.Stages = res.Account.Failed, r.stageResults(b, res.Account)
+	if res.firstMissedStage() >= 0 { // a later stage may have worked off its backlog
+		res.Account.Held, res.Throughput = false, b.answerRate()
+	} else if r.stages != nil && res.Interrupted {
+		res.Throughput = b.answerRate()
+	}
 	if !c.Pace.Open() {
 		res.FewestOfAWorker = slices.MinFunc(r.statsByWorker, func(a, b workerStats) int { return cmp.Compare(a.measuredAnswers, b.measuredAnswers) }).measuredAnswers
 		res.Notes = append(res.Notes, closedLoopNote)
@@ -114,9 +130,7 @@ func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Resu
 		return nil, err
 	}
 	res.Operations, res.UserBytes = res.Latency.Count, total.userBytes
-	if total.reads > 0 {
-		res.MeanReadBytes = float64(total.readBytes) / float64(total.reads)
-	}
+	r.describeAnswers(res, total.read)
 	if res.FailedAfter, err = total.failedLatency.summarizeWithHDR(); err != nil {
 		return nil, err
 	}
@@ -128,7 +142,8 @@ func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Resu
 		if of.Service, err = total.serviceTime[k].summarizeWithHDR(); err != nil {
 			return nil, err
 		}
-		of.Errors = errorCountsByName(total.errorsByKind[k])
+		of.Errors, of.Misses, of.Conflicts = errorCountsByName(total.errorsByKind[k]), total.misses[k], total.conflicts[k]
+		of.PerSecond = res.RateOf(of)
 		if of.Latency.Count > 0 || len(of.Errors) > 0 {
 			res.Kinds[k.String()] = of
 		}
@@ -153,11 +168,29 @@ func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Resu
 	return res, nil
 }
 
+// RateOf returns the part of the throughput that belongs to one kind of operation.
+func (r *Result) RateOf(k ByKind) float64 {
+	return r.Throughput * float64(k.Latency.Count) / float64(max(1, r.Operations))
+}
+
+// describeAnswers adds the sizes of the values that were read, and notes on answers that the user does not expect.
+func (r *Runner) describeAnswers(res *Result, read valueSizes) {
+	res.MeanReadBytes = float64(read.sum) / float64(max(1, read.count))
+	res.MinReadBytes, res.MaxReadBytes = read.smallest, read.largest
+	if m, ok := r.config.Workload.(*Mix); ok && !m.Sizes.explains(read, m.Keys.Count) {
+		res.Notes = append(res.Notes, fmt.Sprintf(
+			"earlier runs left values with another size than --value-size %s: --load writes all keys again", m.Sizes))
+	}
+	if wrong := r.firstWrongAnswer.Load(); wrong != nil {
+		res.Notes = append(res.Notes, "the first wrong answer: "+wrong.Message)
+	}
+}
+
 func (r *Runner) settings() Settings {
 	c := r.config
 	s := Settings{
 		Workload: c.Workload.Name(), Loop: "closed", Workers: c.Pace.Workers, Duration: c.Duration.Seconds(),
-		WarmUp: c.WarmUp.Seconds(), Verified: !c.Unverified,
+		WarmUp: c.WarmUp.Seconds(), Verified: !c.Unverified, Stages: c.Stages.String(),
 	}
 	if c.Pace.Open() {
 		s.Loop, s.Rate, s.MaxLag = "open", c.Pace.Rate, c.Pace.MaxLag.Seconds()
@@ -166,8 +199,8 @@ func (r *Runner) settings() Settings {
 		s.Connections = min(s.Connections+h.config.Connections, s.Workers)
 	}
 	if m, ok := c.Workload.(*Mix); ok {
-		s.Distribution, s.Keys, s.KeyPrefix = m.Distribution, m.Keys.Count, m.Keys.Prefix
-		s.ValueSizes, s.Seed, s.Verified = m.Sizes.String(), m.Seed, s.Verified && m.Verifies()
+		s.Distribution, s.Keys, s.KeyPrefix = m.Distribution, m.Keys.Count, m.keys.Prefix
+		s.ValueSizes, s.Compressible, s.Seed = m.Sizes.String(), m.Sizes.Compressible, m.Seed
 		if size, ok := m.Sizes.Fixed(); ok {
 			s.ValueSize = size
 		}

@@ -54,8 +54,7 @@ type Observation struct {
 	Key    []byte
 	// Value is the value that was read or written. If the read of an OpReadModifyWrite failed, Value was not written.
 	Value []byte
-	// Version is the version of the key after the operation; 0 if not known. For a failed OpCAS it is the current
-	// version.
+	// Version is the version of the key after the operation; 0 if it is not known, or if an OpCAS met a conflict.
 	Version    uint64
 	Intended   time.Time
 	Start, End time.Time // monotonic times of the call
@@ -68,13 +67,15 @@ type Config struct {
 	Target   Target
 	Workload Workload
 	Pace     Pace
+	// Stages, if not empty, is the schedule of an open loop. It replaces Pace.Rate and Duration.
+	Stages Stages
 	// WarmUp is the time before the measured part. Its operations are not counted.
 	WarmUp time.Duration
 	// Duration is the length of the measured part. 0 means until Operations or the context ends the run.
 	Duration time.Duration
 	// Operations is the number of started operations after which the run ends, including the warm-up; 0 means no limit.
 	Operations uint64
-	// Unverified skips Workload.Check.
+	// Unverified skips Workload.Check, and the comparison of answers with earlier ones.
 	Unverified bool
 	// Observe, if not nil, is called for every operation, including the warm-up, from many goroutines.
 	Observe func(Observation)
@@ -110,6 +111,9 @@ func (c Config) Validate() error {
 }
 
 func (c *Config) setDefaults() {
+	if len(c.Stages) > 0 {
+		c.Pace.Rate, c.Duration = c.Stages.MeanRate(), c.Stages.duration()
+	}
 	if c.Pace.Workers == 0 {
 		c.Pace.Workers = defaultWorkers
 		if c.Pace.Open() {
@@ -130,6 +134,10 @@ type Runner struct {
 	processMeter *processMeter // nil if no process is measured
 	eventPoller  *eventPoller  // nil if no events are recorded
 	unanswered   *unansweredMonitor
+	stages       *stageSchedule // nil without Config.Stages
+
+	tracksVersions   bool // see keyHistory
+	firstWrongAnswer atomic.Pointer[kverr.Error]
 
 	statsByWorker []workerStats // each worker writes its own element when it ends
 	claimedOps    atomic.Uint64 // number of claimed slots, or of operations in a closed loop
@@ -167,7 +175,10 @@ func (r *Runner) Run(ctx context.Context) (*Result, error) {
 	r.unanswered = newUnansweredMonitor(r.config.Target)
 	r.runPeriod = newRunPeriod(time.Now(), r.config.WarmUp, r.config.Duration)
 	r.recorder = newRecorder(r.measureStart)
-	r.recorder.histogramLog, r.recorder.targetRate = r.config.Histograms, r.config.Pace.Rate
+	r.recorder.histogramLog, r.recorder.scheduledRate = r.config.Histograms, r.scheduledRate
+	r.stages = newStageSchedule(r.config.Stages, &r.runPeriod)
+	_, isOrdered := r.config.Target.(orderedTarget)
+	r.tracksVersions = isOrdered && !r.config.Unverified
 	interruption := make(chan time.Time, 1)
 	unwatch := context.AfterFunc(ctx, func() { interruption <- time.Now() })
 	close(r.started)
@@ -221,12 +232,31 @@ func (r *Runner) collectTotals(stopped, cut time.Time) *runTotals {
 // scheduledTime returns the time of slot n of an open loop.
 func (r *Runner) scheduledTime(n uint64) time.Time {
 	const never = 1 << 62 // nanoseconds: the slots of a very low rate must not overflow
-	return r.warmUpStart.Add(time.Duration(min(math.Round(float64(n)/r.config.Pace.Rate*float64(time.Second)), never)))
+	seconds := float64(n) / r.config.Pace.Rate
+	if r.stages != nil {
+		seconds = r.stages.secondsUntil(float64(n))
+	}
+	return r.warmUpStart.Add(time.Duration(min(math.Round(seconds*float64(time.Second)), never)))
+}
+
+// scheduledRate returns the mean rate of an open loop between two times, and 0 for a closed loop.
+func (r *Runner) scheduledRate(from, to time.Time) float64 {
+	if r.stages == nil {
+		return r.config.Pace.Rate
+	}
+	if !to.After(from) {
+		return 0
+	}
+	return math.Round((r.stages.slotsUntil(to) - r.stages.slotsUntil(from)) / to.Sub(from).Seconds())
 }
 
 // opsScheduledBefore returns the number of slots of an open loop that are due before t.
 func (r *Runner) opsScheduledBefore(t time.Time) uint64 {
-	n := uint64(max(0, t.Sub(r.warmUpStart).Seconds()*r.config.Pace.Rate-1)) // scheduledTime decides at the border
+	slots := t.Sub(r.warmUpStart).Seconds() * r.config.Pace.Rate
+	if r.stages != nil {
+		slots = r.stages.slotsUntil(t)
+	}
+	n := uint64(max(0, slots-1)) // scheduledTime decides at the border
 	for r.scheduledTime(n).Before(t) {
 		n++
 	}

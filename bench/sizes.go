@@ -16,6 +16,9 @@ import (
 
 // Sizes determines the lengths of values, in bytes. With the zero value, all values are empty.
 type Sizes struct {
+	// Compressible is the share of each value that consists of zeros, from 0 to 1.
+	Compressible float64
+
 	kind               string // "" for one size
 	minBytes, maxBytes int
 	zipfian            zipfian
@@ -167,4 +170,30 @@ func (s Sizes) String() string {
 		return strconv.Itoa(s.minBytes)
 	}
 	return fmt.Sprintf("%s:%d-%d", s.kind, s.minBytes, s.maxBytes)
+}
+
+// valueSizes describes the values that a target has returned, in bytes.
+type valueSizes struct{ count, sum, smallest, largest uint64 }
+
+func (v *valueSizes) add(size int) { v.merge(valueSizes{1, uint64(size), uint64(size), uint64(size)}) }
+
+func (v *valueSizes) merge(from valueSizes) {
+	if from.count == 0 {
+		return
+	}
+	if v.count == 0 || from.smallest < v.smallest {
+		v.smallest = from.smallest
+	}
+	v.count, v.sum, v.largest = v.count+from.count, v.sum+from.sum, max(v.largest, from.largest)
+}
+
+// explains reports whether values of these sizes can be the ones that were read from so many keys.
+func (s Sizes) explains(read valueSizes, keys uint64) bool {
+	const enoughToVary = 100
+	if read.count == 0 {
+		return true
+	}
+	mustVary := s.minBytes < s.maxBytes && min(read.count, keys) >= enoughToVary
+	inRange := read.smallest >= uint64(s.minBytes) && read.largest <= uint64(s.maxBytes)
+	return inRange && (!mustVary || read.smallest < read.largest)
 }

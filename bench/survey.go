@@ -21,12 +21,10 @@ type Survey struct {
 	// run left a value that is too short for a checksum.
 	Missing uint64
 	ForeignKeys
-	// OtherSize counts the keys that the workload reads and whose value has another size than the workload writes.
-	OtherSize uint64
 	// End is the number after the last key of the harness. Earlier inserts can put it above the workload's keys.
 	End uint64
 
-	mix            *Mix
+	set            *KeySet
 	missingRanges  []missingKeyRange // sorted by key
 	nextKeyNumber  uint64            // number after the last visited key
 	valueBytesRead uint64
@@ -37,8 +35,8 @@ type missingKeyRange struct{ first, count, version uint64 }
 
 // TakeSurvey looks at the keys of m in the target, and changes none. onSecond, if not nil, is called once a second with
 // the number of keys found.
-func TakeSurvey(ctx context.Context, t Target, m *Mix, onSecond func(found uint64)) (*Survey, error) {
-	s := &Survey{mix: m}
+func TakeSurvey(ctx context.Context, t Target, m *KeySet, onSecond func(found uint64)) (*Survey, error) {
+	s := &Survey{set: m}
 	found, stop := startProgressCounter(onSecond)
 	defer stop()
 	walk := keyWalk{target: t, keys: m.Range()}
@@ -56,35 +54,33 @@ func TakeSurvey(ctx context.Context, t Target, m *Mix, onSecond func(found uint6
 	err := walk.walkByListing(ctx)
 	if errors.Is(err, errNoListing) {
 		m.insertsIfAbsent = true // without a listing, the keys behind those of the workload stay unknown
-		walk.keys.Count = m.Keys.Count - min(walk.keys.First, m.Keys.Count)
+		walk.keys.Count = m.keys.Count - min(walk.keys.First, m.keys.Count)
 		err = walk.walkByGets(ctx)
 	}
-	s.markAbsentBelow(m.Keys.Count)
+	s.markAbsentBelow(m.keys.Count)
 	return s, err
 }
 
 func (s *Survey) recordKey(k storedKey) {
 	s.markAbsentBelow(k.number)
 	s.nextKeyNumber, s.valueBytesRead = k.number+1, s.valueBytesRead+uint64(len(k.value))
-	if k.value != nil && !s.mix.Range().hasBenchValue(k) {
+	if k.value != nil && !s.set.Range().hasBenchValue(k) {
 		s.add(k.key)
 		return
 	}
 	s.End = k.number + 1
-	size, fixed := s.mix.Sizes.Fixed()
-	switch {
-	case !s.mix.Reads() || k.number >= s.mix.Keys.Count:
-	case k.size < MinValueSize && s.mix.Verifies() && k.version != 0: // without a version, it cannot be replaced safely
-		s.missingRanges, s.Missing = append(s.missingRanges, missingKeyRange{first: k.number, count: 1, version: k.version}), s.Missing+1
-	case fixed && k.size != uint64(size):
-		s.OtherSize++
+	tooShort := k.size < MinValueSize && s.set.config.Sizes.Least() >= MinValueSize
+	// Without a version, the value cannot be replaced safely.
+	if tooShort && s.set.Reads() && k.number < s.set.keys.Count && k.version != 0 {
+		s.missingRanges = append(s.missingRanges, missingKeyRange{first: k.number, count: 1, version: k.version})
+		s.Missing++
 	}
 }
 
 // markAbsentBelow records that no key exists between the last visited one and number.
 func (s *Survey) markAbsentBelow(number uint64) {
-	number = min(number, s.mix.Keys.Count)
-	if s.mix.NeedsKeys() && s.nextKeyNumber < number {
+	number = min(number, s.set.keys.Count)
+	if s.set.NeedsKeys() && s.nextKeyNumber < number {
 		s.missingRanges, s.Missing = append(s.missingRanges, missingKeyRange{first: s.nextKeyNumber, count: number - s.nextKeyNumber}), s.Missing+number-s.nextKeyNumber
 	}
 }
@@ -124,11 +120,11 @@ func (s *Survey) Load(ctx context.Context, t Target, onSecond func(done uint64))
 // nextBatch takes the next keys out of missingRanges. bytes counts their names and values.
 func (s *Survey) nextBatch() (changes []keyMutation, bytes uint64) {
 	for len(s.missingRanges) > 0 && len(changes) < maxBatchMutations && bytes < maxBatchBytes {
-		g := &s.missingRanges[0]
-		key := s.mix.Keys.Append(nil, g.first)
-		size := s.mix.Sizes.next(rand.New(rand.NewPCG(s.mix.Seed, g.first)))
-		value := AppendValue(nil, key, loadCounterBase+g.first, size)
-		if s.mix.hasOpKind(OpIncr) {
+		g, c := &s.missingRanges[0], s.set.config
+		key := s.set.keys.Append(nil, g.first)
+		size := c.Sizes.next(rand.New(rand.NewPCG(c.Seed, g.first)))
+		value := appendValue(nil, key, loadCounterBase+g.first, size, c.Sizes.Compressible)
+		if s.set.hasOpKind(OpIncr) {
 			value = strconv.AppendUint(nil, counterStart(key), 10)
 		}
 		changes = append(changes, keyMutation{key: key, value: value, expectedVersion: g.version})

@@ -358,6 +358,7 @@ func (p *Printer) Step(s SweepStep) {
 
 // SweepFigures prints the summary of a sweep without the verdict.
 func (p *Printer) SweepFigures(r *SweepResult) {
+	p.wroteHeader = false // a further sweep has its own
 	if r.Closed != nil {
 		p.printf("\na closed loop of %d workers reached %.0f/s", defaultWorkers, r.Closed.Throughput)
 		if r.Closed.Bottleneck {

@@ -1,8 +1,10 @@
 package bench
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"time"
 )
 
 // Kind is a kind of operation. Append new kinds at the end: results use their names, and histograms are indexed by
@@ -14,17 +16,24 @@ const (
 	OpGet Kind = iota
 	OpPut
 	OpDelete
-	OpCAS
+	OpCAS // a Get, then a write on the condition that the key still has that version
 	OpIncr
 	OpInsert          // a Put of a new key
 	OpReadModifyWrite // a Get, then a Put of the same key; not atomic, as in YCSB
 	OpScan            // lists keys
 	OpTransfer        // reads several keys, then writes them if they are unchanged; retries conflicts
 	OpPutAll          // writes several keys in one transaction
+	OpPutTTL          // a Put of a value that expires
+	OpList            // lists keys with their values
+	OpBatchGet        // reads several keys in one request
+	OpBatchPut        // writes several keys in one request, each on its own
 	kindCount
 )
 
-var kindNames = [kindCount]string{"get", "put", "delete", "cas", "incr", "insert", "rmw", "scan", "transfer", "put-all"}
+var kindNames = [kindCount]string{
+	"get", "put", "delete", "cas", "incr", "insert", "rmw", "scan", "transfer", "put-all", "put-ttl", "list",
+	"batch-get", "batch-put",
+}
 
 func (k Kind) String() string {
 	if k < kindCount {
@@ -34,7 +43,11 @@ func (k Kind) String() string {
 }
 
 // Mutates reports whether k can change a key. Only then can an error leave the outcome unknown.
-func (k Kind) Mutates() bool { return k != OpGet && k != OpScan }
+func (k Kind) Mutates() bool { return k != OpGet && k != OpScan && k != OpList && k != OpBatchGet }
+
+func (k Kind) hasSeveralKeys() bool {
+	return k == OpTransfer || k == OpPutAll || k == OpBatchGet || k == OpBatchPut
+}
 
 // Read is the result of Get.
 type Read struct {
@@ -71,17 +84,61 @@ type Incrementer interface {
 	Increment(ctx context.Context, key []byte, delta int64) (number int64, version uint64, err error)
 }
 
-// Scanner is a Target that can list keys.
+// Scanner is a Target that lists keys in no order, so that a run can only count them.
 type Scanner interface {
 	// Scan lists keys from a key on, at most limit, and returns their number. A limit of 0 means all.
 	Scan(ctx context.Context, from []byte, limit int) (keys int, err error)
 }
 
-// prefixLister is a Target that can list the keys with a prefix.
-type prefixLister interface {
-	// ListPrefix lists the keys that begin with prefix, with their values, and returns their number.
-	ListPrefix(ctx context.Context, prefix []byte) (keys int, err error)
+// Listing selects keys by Prefix, or from Start on and below End.
+type Listing struct {
+	Prefix, Start, End []byte
+	Limit              int // 0: all
+	Values             bool
 }
+
+func (l *Listing) contains(key []byte) bool {
+	if l.Prefix != nil {
+		return bytes.HasPrefix(key, l.Prefix)
+	}
+	return bytes.Compare(key, l.Start) >= 0 && bytes.Compare(key, l.End) < 0
+}
+
+// Lister is a Target that can list keys in order.
+type Lister interface {
+	// List calls visit for each key, until it returns an error. key and value are valid only during that call.
+	List(ctx context.Context, l Listing, visit func(key, value []byte) error) error
+}
+
+// Transactor is a Target that can write several keys in one transaction. The keys must differ. values has one value for
+// each key. The methods keep neither.
+type Transactor interface {
+	// PutAll writes all keys or none.
+	PutAll(ctx context.Context, keys, values [][]byte) error
+	// Transfer reads all keys at one moment and passes each value to check. Then it writes all keys, on the condition
+	// that none has changed. After a conflict, it starts again. An absent key is kverr.NotFound.
+	Transfer(ctx context.Context, keys, values [][]byte, check func(key, value []byte) error) error
+}
+
+// batcher is a Target that can send several operations in one request.
+type batcher interface {
+	// batch writes the keys, or reads them if values is nil. It calls visit with the answer for each key, until that
+	// returns an error.
+	batch(ctx context.Context, keys, values [][]byte, visit func(i int, answer Read, err error) error) error
+}
+
+// expiringWriter is a Target that can write a value with a TTL.
+type expiringWriter interface {
+	putWithTTL(ctx context.Context, key, value []byte, ttl time.Duration) (version uint64, err error)
+}
+
+// orderedTarget is a Target that promises linearizable operations, and versions that only increase. A run compares its
+// answers with earlier ones.
+type orderedTarget interface{ ordersVersions() }
+
+func (*REST) ordersVersions()        {}
+func (*Client) ordersVersions()      {}
+func (*redisTarget) ordersVersions() {}
 
 // Description names a target in reports.
 type Description struct {
@@ -95,13 +152,16 @@ type Description struct {
 // Operation is one operation of a workload. Key and Value belong to the Source that filled them, until its next call of
 // Next.
 type Operation struct {
-	Kind     Kind
-	Key      []byte
-	Value    []byte // value to write
-	Version  uint64 // OpCAS: the expected version, 0 for an absent key
-	Limit    int    // OpScan: how many keys to list; 0: all
-	Prefix   bool   // OpScan: list the keys that begin with Key, with their values
-	ifAbsent bool   // OpInsert: the key may belong to an application
-	// Keys and Values are those of OpTransfer and OpPutAll. Key and Value are the first of them.
+	Kind    Kind
+	Key     []byte
+	Value   []byte  // value to write
+	Listing Listing // of OpScan and OpList
+	// Keys and Values are those of a batch or a transaction. Key and Value are the first of them.
 	Keys, Values [][]byte
+
+	set      *KeySet // nil unless the workload is a Mix
+	number   uint64  // of Key in set
+	numbers  []uint64
+	ttl      time.Duration
+	ifAbsent bool // OpInsert: the key may belong to an application
 }

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/kringdb/kring/internal/redact"
 	"github.com/kringdb/kring/proto/kverr"
@@ -63,24 +64,41 @@ func (t *Client) Increment(ctx context.Context, key []byte, delta int64) (int64,
 	return number, v, err
 }
 
-// Scan implements Scanner.
-func (t *Client) Scan(ctx context.Context, from []byte, limit int) (keys int, err error) {
-	return t.countListedKeys(ctx, client.Range{Start: from, Limit: limit})
-}
-
-// ListPrefix lists the keys that begin with prefix, with their values, and returns their number.
-func (t *Client) ListPrefix(ctx context.Context, prefix []byte) (keys int, err error) {
-	return t.countListedKeys(ctx, client.Range{Prefix: prefix, Values: true})
-}
-
-func (t *Client) countListedKeys(ctx context.Context, r client.Range) (keys int, err error) {
-	for _, err := range t.client.Scan(ctx, r) {
+// List implements Lister.
+func (t *Client) List(ctx context.Context, l Listing, visit func(key, value []byte) error) error {
+	r := client.Range{Prefix: l.Prefix, Start: l.Start, End: l.End, Limit: l.Limit, Values: l.Values}
+	for item, err := range t.client.Scan(ctx, r) {
 		if err != nil {
-			return keys, kverr.As(err)
+			return kverr.As(err)
 		}
-		keys++
+		if err := visit(item.Key, item.Value); err != nil {
+			return err
+		}
 	}
-	return keys, nil
+	return nil
+}
+
+func (t *Client) putWithTTL(ctx context.Context, key, value []byte, ttl time.Duration) (uint64, error) {
+	return versionOrError(t.client.Put(ctx, key, value, client.TTL(ttl)))
+}
+
+// batch implements batcher.
+func (t *Client) batch(ctx context.Context, keys, values [][]byte, visit func(int, Read, error) error) error {
+	ops := make([]client.Op, len(keys))
+	for i, key := range keys {
+		ops[i] = client.Op{Kind: client.OpGet, Key: key}
+		if values != nil {
+			ops[i].Kind, ops[i].Value = client.OpPut, values[i]
+		}
+	}
+	results := t.client.Batch(ctx, ops)
+	for i := range results {
+		version, err := versionOrError(results[i].Result, results[i].Err)
+		if err := visit(i, Read{Value: results[i].Value.Value, Version: version}, err); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // PutAll implements Transactor.

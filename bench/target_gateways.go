@@ -54,10 +54,14 @@ type gatewayState struct {
 }
 
 func (s *gatewaySet) add(u *url.URL, c RESTConfig) {
-	p := newConnPool(u, c)
-	c.Connections = 1
-	p.gateway.probeConn, p.gateway.set = newConnPool(u, c), s
-	s.pools = append(s.pools, p)
+	probeConfig := c
+	probeConfig.Connections = 1
+	for i := range countGateways(u.Hostname(), c) {
+		p, probeConn := newConnPool(u, c), newConnPool(u, probeConfig)
+		p.ipIndex, probeConn.ipIndex = i, i
+		p.gateway.probeConn, p.gateway.set = probeConn, s
+		s.pools = append(s.pools, p)
+	}
 }
 
 func (s *gatewaySet) connPools() []*connPool { return s.pools }

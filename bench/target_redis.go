@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/url"
 	"strconv"
+	"time"
 
 	"github.com/kringdb/kring/internal/redact"
 	"github.com/kringdb/kring/proto/kverr"
@@ -71,6 +72,16 @@ func (t *redisTarget) Get(ctx context.Context, key, buffer []byte) (Read, error)
 func (t *redisTarget) Put(ctx context.Context, key, value []byte) (uint64, error) {
 	_, err := t.do(ctx, true, nil, []byte("SET"), key, value)
 	return 0, err
+}
+
+func (t *redisTarget) putWithTTL(ctx context.Context, key, value []byte, ttl time.Duration) (uint64, error) {
+	_, err := t.do(ctx, true, nil, []byte("SET"), key, value, []byte("PX"), strconv.AppendInt(nil, ttl.Milliseconds(), 10))
+	return 0, err
+}
+
+// RedisSupports reports whether the target of NewRedis has this kind of operation.
+func RedisSupports(k Kind) bool {
+	return !k.hasSeveralKeys() && k != OpScan && k != OpList && k != OpCAS
 }
 
 func (t *redisTarget) Delete(ctx context.Context, key []byte) (uint64, error) {

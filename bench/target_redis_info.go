@@ -5,7 +5,6 @@ import (
 	"context"
 	"net"
 	"strings"
-	"time"
 
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -101,6 +100,4 @@ func (t *redisTarget) operations(ctx context.Context) ([]clusterOperation, error
 	return t.rest.operations(ctx)
 }
 
-func (t *redisTarget) silences(ctx context.Context) (map[string]time.Duration, error) {
-	return t.rest.silences(ctx)
-}
+func (t *redisTarget) members(ctx context.Context) ([]memberState, error) { return t.rest.members(ctx) }

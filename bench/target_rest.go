@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
+	"net/http"
 	"net/url"
 	"strconv"
 	"time"
@@ -14,7 +14,6 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/kringdb/kring/internal/redact"
-	"github.com/kringdb/kring/internal/system"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -32,6 +31,8 @@ type RESTConfig struct {
 	Timeout time.Duration
 	// MaxValueBytes is the maximum size of an answer. Default 16 MiB + 64 KiB.
 	MaxValueBytes int
+	// LookupHost, if not nil, finds the IP addresses of a name. Each of them then counts as an address of its own.
+	LookupHost func(ctx context.Context, host string) ([]string, error)
 	// TLS is for https addresses; nil: the authorities of the system.
 	TLS *tls.Config
 	// Token is sent with each request over TLS or to this machine. Other requests carry the password in their address.
@@ -109,6 +110,12 @@ func (t *REST) Get(ctx context.Context, key, buffer []byte) (Read, error) {
 func (t *REST) Put(ctx context.Context, key, value []byte) (version uint64, err error) {
 	err = t.do(ctx, OpPut, key, value, 0, func(r *fasthttp.Response) { version = versionOf(r) })
 	return version, err
+}
+
+func (t *REST) putWithTTL(ctx context.Context, key, value []byte, ttl time.Duration) (uint64, error) {
+	query := "ttl=" + strconv.FormatInt(ttl.Milliseconds(), 10) + "ms"
+	a, err := t.Send(ctx, Request{Method: http.MethodPut, Key: key, Query: query, Body: value})
+	return a.Version, err
 }
 
 // Delete implements Target.
@@ -263,13 +270,4 @@ func responseError(r *fasthttp.Response, kind Kind) error {
 		e.RetryAfter = time.Duration(s) * time.Second
 	}
 	return e
-}
-
-// dial opens a TCP connection. Go already disables the delay of small writes by default.
-func dial(ctx context.Context, address string) (net.Conn, error) {
-	c, err := system.Dial(ctx, address)
-	if err != nil {
-		return nil, fmt.Errorf("connect: %w", err)
-	}
-	return c, nil
 }

@@ -30,29 +30,15 @@ func (t *REST) listPage(ctx context.Context, start, end []byte, values bool) (ke
 }
 
 func decodePage(body []byte, values bool) (keys []storedKey, more bool, err error) {
-	var page struct {
-		Keys []struct {
-			Key, Value     string
-			KeyBase64      string `json:"key_base64"`
-			ValueBase64    string `json:"value_base64"`
-			Version, Bytes uint64
-		}
-		Next string
-	}
-	if err := json.Unmarshal(body, &page); err != nil {
-		return nil, false, fmt.Errorf("decode: %w", err)
-	}
-	for _, listed := range page.Keys {
-		k := storedKey{version: listed.Version, size: listed.Bytes}
-		if k.key, err = textOrBase64(listed.Key, listed.KeyBase64); err == nil && values {
-			k.value, err = textOrBase64(listed.Value, listed.ValueBase64)
-		}
-		if err != nil {
-			return nil, false, err
+	next, err := visitPage(body, func(k storedKey) error {
+		k.key, k.value = bytes.Clone(k.key), append([]byte{}, k.value...)
+		if !values {
+			k.value = nil
 		}
 		keys = append(keys, k)
-	}
-	return keys, page.Next != "", nil
+		return nil
+	})
+	return keys, next != "", err
 }
 
 // textOrBase64 returns the bytes of a field that a gateway sends as text if it is UTF-8. The result is never nil.

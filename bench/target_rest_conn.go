@@ -24,6 +24,7 @@ import (
 // one request.
 type connPool struct {
 	address       string // HOST:PORT to dial
+	ipIndex       int    // which of the host's IP addresses to prefer: see dial
 	hostHeader    []byte
 	basePath      string // a proxy serves the gateway below it
 	config        RESTConfig
@@ -277,7 +278,7 @@ func (p *connPool) connect(ctx context.Context, c *pooledConn, deadline time.Tim
 	defer connTraceFrom(ctx).addWaitSince(time.Now())
 	dialing, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	conn, err := dial(dialing, p.address)
+	conn, err := p.dial(dialing)
 	if err != nil {
 		return err
 	}

@@ -40,12 +40,14 @@ type workerState struct {
 	id     int
 	source Source
 	// finisher is source if it implements Finisher, otherwise nil.
-	finisher  Finisher
-	timer     *time.Timer
-	op        Operation
-	buffer    []byte
-	connTrace connTrace
-	stats     workerStats
+	finisher    Finisher
+	timer       *time.Timer
+	op          Operation
+	result      opResult
+	buffer      []byte
+	minVersions []uint64 // of the keys of a batch
+	connTrace   connTrace
+	stats       workerStats
 }
 
 // awaitScheduledStart waits until slot n is due, and returns its intended start. It returns false if the run is over,
@@ -114,7 +116,7 @@ func (w *workerState) runNextOp(ctx context.Context, intended time.Time) error {
 	if !r.config.Pace.Open() {
 		intended = start
 	}
-	value, version, err := w.callTarget(ctx)
+	err := w.callTarget(ctx)
 	end := time.Now()
 	r.inFlightOps.Add(-1)
 	if w.finisher != nil {
@@ -124,12 +126,16 @@ func (w *workerState) runNextOp(ctx context.Context, intended time.Time) error {
 	w.connTrace.unanswered = w.connTrace.unanswered || code == kverr.Deadline || code == kverr.OutcomeUnknown
 	w.recordOp(&opRecord{
 		kind: w.op.Kind, outcome: w.classifyOutcome(ctx, err), scheduledAt: intended, sentAt: start.Add(w.connTrace.connectionWait), endedAt: end, code: code,
-		writtenBytes: w.writtenBytes(), readBytes: len(value), connTrace: w.connTrace,
+		writtenBytes: w.writtenBytes(), read: w.result.read, missed: w.result.missed, conflict: w.result.conflict,
+		connTrace: w.connTrace,
 	})
+	if code == kverr.Corrupt {
+		r.firstWrongAnswer.CompareAndSwap(nil, kverr.As(err))
+	}
 	if r.config.Observe != nil {
 		r.config.Observe(Observation{
-			Worker: w.id, Kind: w.op.Kind, Key: w.op.Key, Value: value, Version: version, Intended: intended,
-			Start: start, End: end, Err: err, Outcome: kverr.OutcomeOf(code),
+			Worker: w.id, Kind: w.op.Kind, Key: w.op.Key, Value: w.result.value, Version: w.result.version,
+			Intended: intended, Start: start, End: end, Err: err, Outcome: kverr.OutcomeOf(code),
 		})
 	}
 	return err
@@ -158,12 +164,13 @@ func (w *workerState) recordOp(e *opRecord) {
 	w.stats.add(&r.runPeriod, e)
 	if r.isAfterWarmUp(e.scheduledAt) {
 		r.recorder.record(w.id, e)
+		r.stages.record(e)
 	}
 }
 
 // writtenBytes returns the number of bytes of key and value in a write, and 0 for other operations.
 func (w *workerState) writtenBytes() int {
-	if w.op.Value == nil {
+	if w.op.Value == nil || w.result.conflict || w.op.Kind == OpTransfer && w.result.missed {
 		return 0
 	}
 	bytes := len(w.op.Key) + len(w.op.Value)
@@ -171,74 +178,4 @@ func (w *workerState) writtenBytes() int {
 		bytes += len(w.op.Keys[i]) + len(w.op.Values[i])
 	}
 	return bytes
-}
-
-// get reads the operation's key. It checks the value unless Config.Unverified is set.
-func (w *workerState) get(ctx context.Context) (Read, error) {
-	c := &w.runner.config
-	read, err := c.Target.Get(ctx, w.op.Key, w.buffer)
-	if cap(w.buffer) < len(read.Value) {
-		w.buffer = make([]byte, 0, 2*len(read.Value))
-	}
-	if err == nil && !c.Unverified {
-		err = c.Workload.Check(w.op.Key, read.Value)
-	}
-	return read, err
-}
-
-func (w *workerState) callTarget(ctx context.Context) (value []byte, version uint64, err error) {
-	target, op := w.runner.config.Target, &w.op
-	switch op.Kind {
-	case OpGet:
-		read, err := w.get(ctx)
-		return read.Value, read.Version, err
-	case OpReadModifyWrite:
-		if _, err = w.get(ctx); err == nil {
-			version, err = target.Put(ctx, op.Key, op.Value)
-		}
-	case OpPut, OpInsert:
-		if op.ifAbsent {
-			version, err = target.CompareAndSwap(ctx, op.Key, op.Value, 0)
-		} else {
-			version, err = target.Put(ctx, op.Key, op.Value)
-		}
-	case OpDelete:
-		version, err = target.Delete(ctx, op.Key)
-	case OpCAS:
-		if version, err = target.CompareAndSwap(ctx, op.Key, op.Value, op.Version); err != nil {
-			version = kverr.As(err).Version
-		}
-	case OpIncr:
-		if t, ok := target.(Incrementer); ok {
-			_, version, err = t.Increment(ctx, op.Key, 1)
-			break
-		}
-		err = kverr.Newf(kverr.BadRequest, "target %q has no increments", target.Describe().Name)
-	case OpTransfer, OpPutAll:
-		err = w.transact(ctx)
-	case OpScan:
-		err = scan(ctx, target, op)
-	default:
-		err = kverr.Newf(kverr.BadRequest, "no target does %v", op.Kind)
-	}
-	return op.Value, version, err
-}
-
-func scan(ctx context.Context, target Target, op *Operation) error {
-	if t, ok := target.(prefixLister); ok && op.Prefix {
-		keys, err := t.ListPrefix(ctx, op.Key)
-		if err == nil && keys == 0 {
-			return kverr.Newf(kverr.NotFound, "no key begins with %q", op.Key)
-		}
-		return err
-	}
-	t, ok := target.(Scanner)
-	if !ok || op.Prefix {
-		return kverr.Newf(kverr.BadRequest, "target %q cannot list keys", target.Describe().Name)
-	}
-	keys, err := t.Scan(ctx, op.Key, op.Limit)
-	if err == nil && keys == 0 { // an empty listing is fast, and says nothing about the workload
-		return kverr.Newf(kverr.NotFound, "no key follows %q", op.Key)
-	}
-	return err
 }

@@ -1,11 +1,11 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 
 	"github.com/kringdb/kring/proto/kverr"
@@ -40,10 +40,10 @@ type Keys struct {
 // DefaultKeyPrefix is the key prefix of YCSB.
 const DefaultKeyPrefix = "user"
 
-// CounterPrefix follows the key prefix in the keys of the workload incr.
-const CounterPrefix = "counter"
-
-const keyDigits = 12
+const (
+	keyDigits     = 12
+	keysPerPrefix = 10 // keys that differ only in their last digit
+)
 
 // Append appends key i to dst.
 func (k Keys) Append(dst []byte, i uint64) []byte {
@@ -58,118 +58,43 @@ func (k Keys) Append(dst []byte, i uint64) []byte {
 
 // MixConfig describes a Mix.
 type MixConfig struct {
-	Workload     string // one of WorkloadNames, or "reads:80%" for a share of reads and otherwise updates
+	Workload     string // one of WorkloadNames, "reads:80%", or operations with weights, such as "get=80,put=20"
 	Keys         Keys   // keys that exist at the start; inserts continue after them
 	Distribution Distribution
 	Hot          Hot   // shares of Hotspot; the zero value means DefaultHot
-	Sizes        Sizes // sizes of values; if one may be below MinValueSize, no value is verified
+	Sizes        Sizes // sizes of values
 	Seed         uint64
 }
 
 // Mix is a workload with a fixed share for each kind of operation, such as YCSB's core workloads.
 type Mix struct {
 	MixConfig
-	opShares        []opShare
-	inserts         *insertTracker
-	valueCounter    atomic.Uint64 // numbers the written values; unique in the run
-	runsStarted     atomic.Uint64
-	insertsIfAbsent bool // set by a survey, before any run
-}
-
-// opShare is the part of a workload that belongs to one kind of operation. The parts of a workload add up to 1.
-type opShare struct {
-	kind     Kind
-	fraction float64
-}
-
-type mixSpec struct {
-	shares       []opShare
-	distribution Distribution
-}
-
-// mixSpecs holds the workloads by name. The workloads with one letter are those that YCSB publishes. put and get
-// measure raw speed.
-var mixSpecs = map[string]mixSpec{
-	"a":   {[]opShare{{OpGet, 0.5}, {OpPut, 0.5}}, Zipfian},
-	"b":   {[]opShare{{OpGet, 0.95}, {OpPut, 0.05}}, Zipfian},
-	"c":   {[]opShare{{OpGet, 1}}, Zipfian},
-	"d":   {[]opShare{{OpGet, 0.95}, {OpInsert, 0.05}}, Latest},
-	"e":   {[]opShare{{OpScan, 0.95}, {OpInsert, 0.05}}, Zipfian},
-	"f":   {[]opShare{{OpGet, 0.5}, {OpReadModifyWrite, 0.5}}, Zipfian},
-	"get": {[]opShare{{OpGet, 1}}, Uniform},
-	"put": {[]opShare{{OpPut, 1}}, Uniform},
-	// All workers increment the same counters. With zipfian keys, the most popular counter gets a large share of the
-	// operations.
-	workloadIncr: {[]opShare{{OpIncr, 1}}, Zipfian},
-	workloadPage: {[]opShare{{OpScan, 1}}, Uniform},
-	workloadList: {[]opShare{{OpScan, 1}}, Uniform},
-
-	workloadPrefix: {[]opShare{{OpScan, 1}}, Uniform},
-
-	workloadTransfer: {[]opShare{{OpTransfer, 1}}, Uniform},
-	workloadPair:     {[]opShare{{OpPutAll, 1}}, Uniform},
-	workloadWide:     {[]opShare{{OpPutAll, 1}}, Uniform},
-}
-
-const (
-	workloadIncr = "incr"
-	workloadPage = "page" // pages of pageKeys keys
-	workloadList = "list" // all keys at a time
-
-	workloadPrefix = "prefix" // the ten keys that differ only in their last digit
-
-	pageKeys = 100
-)
-
-// WorkloadNames returns the workloads that NewMix accepts.
-func WorkloadNames() []string {
-	return []string{
-		"a", "b", "c", "d", "e", "f", "get", "put", workloadIncr, workloadPage, workloadList, workloadPrefix,
-		workloadTransfer, workloadPair, workloadWide,
-	}
-}
-
-func mixSpecOf(name string) (mixSpec, error) {
-	text, isShare := strings.CutPrefix(name, "reads:")
-	if !isShare {
-		kind, ok := mixSpecs[name]
-		if !ok {
-			return kind, fmt.Errorf("unknown workload %q: write one of %s", name, strings.Join(WorkloadNames(), ", "))
-		}
-		return kind, nil
-	}
-	number, isPercent := strings.CutSuffix(text, "%")
-	reads, err := strconv.ParseFloat(number, 64)
-	if isPercent {
-		reads /= 100
-	}
-	if inRange := reads >= 0 && reads <= 1; err != nil || !inRange {
-		return mixSpec{}, fmt.Errorf("the share of reads is %q: write one from 0%% to 100%%, such as 80%% or 0.8", text)
-	}
-	shares := slices.DeleteFunc([]opShare{{OpGet, reads}, {OpPut, 1 - reads}}, func(s opShare) bool { return s.fraction == 0 })
-	return mixSpec{shares, Uniform}, nil
+	// KeySet is the first of KeySets: the keys with plain values, if the mix has any.
+	*KeySet
+	sets         []*KeySet
+	opShares     []opShare
+	valueCounter atomic.Uint64 // numbers the written values; unique in the run
+	runsStarted  atomic.Uint64
 }
 
 // NewMix returns the workload that c names. If Distribution is empty, it uses the workload's own distribution.
 func NewMix(c MixConfig) (*Mix, error) {
-	c.Workload = strings.ToLower(c.Workload)
-	base, err := mixSpecOf(c.Workload)
+	named, shares, err := parseWorkload(c.Workload)
 	if err != nil {
 		return nil, err
 	}
-	if least := transactionKeys[c.Workload]; c.Keys.Count < least {
-		return nil, fmt.Errorf("the workload %s needs at least %d keys", c.Workload, least)
+	c.Workload, c.Distribution, c.Hot = named.name, cmp.Or(c.Distribution, named.distribution), cmp.Or(c.Hot, DefaultHot)
+	m := &Mix{MixConfig: c, opShares: shares}
+	for i, s := range shares {
+		if s.kind.hasSeveralKeys() && c.Keys.Count < uint64(s.keys) {
+			return nil, fmt.Errorf("the workload %s needs at least %d keys", c.Workload, s.keys)
+		}
+		shares[i].set = m.keySetFor(s.kind)
 	}
-	if c.Workload == workloadIncr {
-		c.Keys.Prefix += CounterPrefix // the values of other workloads are not numbers
+	if i := slices.IndexFunc(m.sets, (*KeySet).Loadable); i > 0 {
+		m.sets[0], m.sets[i] = m.sets[i], m.sets[0]
 	}
-	if c.Distribution == "" {
-		c.Distribution = base.distribution
-	}
-	if c.Hot == (Hot{}) {
-		c.Hot = DefaultHot
-	}
-	m := &Mix{MixConfig: c, opShares: base.shares, inserts: newInsertTracker(c.Keys.Count)}
+	m.KeySet = m.sets[0]
 	if _, err := newKeyChooser(c.Distribution, c.Hot, m.inserts); err != nil {
 		return nil, err
 	}
@@ -179,56 +104,56 @@ func NewMix(c MixConfig) (*Mix, error) {
 // Name implements Workload.
 func (m *Mix) Name() string { return m.Workload }
 
-// ReadsLoaded reports whether the workload uses the keys that Load writes.
-func (m *Mix) ReadsLoaded() bool { return m.Workload != workloadIncr }
+// KeySets returns the ranges of keys that the mix uses.
+func (m *Mix) KeySets() []*KeySet { return m.sets }
 
-// Reads reports whether the workload reads or lists keys, which must exist then.
-func (m *Mix) Reads() bool {
-	return m.hasOpKind(OpGet) || m.hasOpKind(OpScan) || m.hasOpKind(OpTransfer)
-}
-
-// NeedsKeys reports whether the keys must exist before a run. Counters do, so that their values show who wrote them.
-func (m *Mix) NeedsKeys() bool { return m.Reads() || m.hasOpKind(OpIncr) }
-
-// Writes reports whether the workload changes keys.
-func (m *Mix) Writes() bool {
-	return slices.ContainsFunc(m.opShares, func(s opShare) bool { return s.kind.Mutates() })
-}
-
-func (m *Mix) hasOpKind(kind Kind) bool {
-	return slices.ContainsFunc(m.opShares, func(s opShare) bool { return s.kind == kind })
-}
-
-// Range returns the keys from the workload's first one to the last one that it has begun to insert. Those of earlier runs may lie between.
-func (m *Mix) Range() KeyRange {
-	return KeyRange{Prefix: m.Keys.Prefix, Count: m.inserts.storedKeyNumber(m.inserts.allocatedEnd()), Counters: m.hasOpKind(OpIncr), Empty: m.Sizes.Least() == 0}
-}
-
-// OwnRanges returns the keys of the workload, and those that it has begun to insert. It leaves out the further keys of earlier runs.
-func (m *Mix) OwnRanges() []KeyRange {
-	loaded := m.Range()
-	if m.inserts.earlierRunKeys.Load() == 0 {
-		return []KeyRange{loaded}
+// Kinds returns the kinds of operation in the mix.
+func (m *Mix) Kinds() (kinds []Kind) {
+	for _, s := range m.opShares {
+		kinds = append(kinds, s.kind)
 	}
-	inserted := loaded
-	loaded.Count, inserted.First = m.Keys.Count, m.inserts.storedKeyNumber(m.Keys.Count)
-	inserted.Count -= inserted.First
-	if inserted.Count == 0 {
-		return []KeyRange{loaded}
-	}
-	return []KeyRange{loaded, inserted}
+	return kinds
 }
 
-// Verifies reports whether Check can detect a wrong value.
-func (m *Mix) Verifies() bool { return m.Sizes.Least() >= MinValueSize }
+// setOf returns the set that has key, and the number of the key. The set is nil for other keys.
+func (m *Mix) setOf(key []byte) (*KeySet, uint64) {
+	for _, s := range m.sets {
+		if number, ok := (KeyRange{Prefix: s.keys.Prefix}).parseKeyNumber(key); ok {
+			return s, number
+		}
+	}
+	return nil, 0
+}
+
+// MayBeAbsent reports whether key may have expired, or an operation may have deleted it.
+func (m *Mix) MayBeAbsent(key []byte) bool {
+	s, number := m.setOf(key)
+	return s != nil && (s.hasOpKind(OpPutTTL) || s.history.mayBeDeleted(number))
+}
 
 // Check implements Workload.
 func (m *Mix) Check(key, value []byte) error {
-	if !m.Verifies() {
-		return nil
+	var err error
+	if len(value) >= MinValueSize {
+		if _, err = CheckValue(key, value); err == nil {
+			return nil
+		}
 	}
-	_, err := CheckValue(key, value)
-	return err
+	switch s, number := m.setOf(key); {
+	case s == nil:
+	case s.hasOpKind(OpIncr):
+		if _, wrong := strconv.ParseUint(string(value), 10, 63); wrong == nil {
+			return nil
+		}
+	case m.Sizes.Least() < MinValueSize && len(value) < MinValueSize:
+		if (KeyRange{Empty: m.Sizes.Least() == 0}).hasBenchValue(storedKey{key: key, value: value, number: number}) {
+			return nil
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return kverr.Newf(kverr.Corrupt, "key %q: %d bytes that the workload does not write", key, len(value))
 }
 
 // Source implements Workload. Each further run of m gets other operations, so that it does not read what the last one has cached.
@@ -246,42 +171,82 @@ type mixSource struct {
 	chooser        keyChooser
 	random         *rand.Rand
 	key, value     []byte
-	keys, values   [][]byte // buffers of a transaction
+	keys, values   [][]byte // buffers of a batch or a transaction
+	numbers        []uint64
+	listingEnd     []byte
 	insertInFlight bool
 	insertNumber   uint64
 }
 
 // Next implements Source.
 func (s *mixSource) Next(op *Operation) {
-	kind := s.chooseOpKind()
+	share := s.chooseShare()
+	set, kind := share.set, share.kind
 	s.insertInFlight = kind == OpInsert
 	var number uint64
 	if s.insertInFlight {
-		s.insertNumber = s.mix.inserts.allocateNumber()
+		s.insertNumber = set.inserts.allocateNumber()
 		number = s.insertNumber
 	} else {
 		number = s.chooser.next(s.random)
 	}
-	number = s.mix.inserts.storedKeyNumber(number)
-	s.key = s.mix.Keys.Append(s.key[:0], number)
-	*op = Operation{Kind: kind, Key: s.key, ifAbsent: s.insertInFlight && s.mix.insertsIfAbsent}
-	switch kind {
-	case OpScan:
-		switch s.mix.Workload {
-		case workloadPage:
-			op.Limit = pageKeys
-		case workloadList:
-			op.Key = append(s.key[:0], s.mix.Keys.Prefix...)
-		case workloadPrefix:
-			op.Key, op.Prefix = s.key[:len(s.key)-1], true
-		default:
-			op.Limit = 1 + s.random.IntN(pageKeys) // as in YCSB
-		}
-	case OpPut, OpInsert, OpReadModifyWrite:
+	if number >= set.keys.Count && (kind.hasSeveralKeys() || set != s.mix.KeySet) { // these use no inserted keys
+		number %= set.keys.Count
+	}
+	number = set.inserts.storedKeyNumber(number)
+	s.key = set.keys.Append(s.key[:0], number)
+	*op = Operation{Kind: kind, Key: s.key, set: set, number: number, ttl: share.ttl}
+	switch {
+	case kind == OpScan || kind == OpList:
+		s.fillListing(op, share.keys)
+	case kind.hasSeveralKeys():
+		s.fillKeys(op, share.keys)
+	case kind == OpDelete:
+		set.history.markDeleted(number)
+	case kind != OpGet && kind != OpIncr:
 		s.value = s.appendValue(s.value[:0], s.key, number)
-		op.Value = s.value
-	case OpTransfer, OpPutAll:
-		s.nextTransaction(op, number)
+		op.Value, op.ifAbsent = s.value, s.insertInFlight && set.insertsIfAbsent
+	}
+}
+
+func (s *mixSource) fillListing(op *Operation, keys int) {
+	switch keys {
+	case scanPrefix:
+		op.Key, op.number = s.key[:len(s.key)-1], op.number-op.number%keysPerPrefix
+		op.Listing = Listing{Prefix: op.Key, Values: true}
+		return
+	case scanAll:
+		op.Key, op.number, keys = op.set.keys.Append(s.key[:0], 0), 0, 0
+	case scanRandom:
+		keys = 1 + s.random.IntN(pageKeys)
+	}
+	if s.listingEnd == nil {
+		s.listingEnd = append(op.set.keys.Append(nil, MaxKeys-1), 0)
+	}
+	op.Listing = Listing{Start: op.Key, End: s.listingEnd, Limit: keys, Values: op.Kind == OpList}
+}
+
+// fillKeys gives op different keys, and their values if it writes. The distribution selects the first two. Further
+// keys follow the second one.
+func (s *mixSource) fillKeys(op *Operation, width int) {
+	for len(s.keys) < width {
+		s.keys, s.values, s.numbers = append(s.keys, nil), append(s.values, nil), append(s.numbers, 0)
+	}
+	op.Keys, op.numbers = s.keys[:width], s.numbers[:width]
+	count := op.set.keys.Count
+	number, next := op.number, s.chooser.next(s.random)%count
+	for i := range width {
+		op.Keys[i], op.numbers[i] = op.set.keys.Append(op.Keys[i][:0], number), number
+		if op.Kind.Mutates() {
+			s.values[i] = s.appendValue(s.values[i][:0], op.Keys[i], number)
+		}
+		if next == op.number {
+			next = (next + 1) % count
+		}
+		number, next = next, (next+1)%count
+	}
+	if op.Kind.Mutates() {
+		op.Value, op.Values = s.values[0], s.values[:width]
 	}
 }
 
@@ -291,18 +256,18 @@ func (s *mixSource) appendValue(dst, key []byte, number uint64) []byte {
 	if size < MinValueSize { // without a checksum, only a value that follows from the key shows who wrote it
 		counter = loadCounterBase + number
 	}
-	return AppendValue(dst, key, counter, size)
+	return appendValue(dst, key, counter, size, s.mix.Sizes.Compressible)
 }
 
-func (s *mixSource) chooseOpKind() Kind {
-	drawn := s.random.Float64()
-	for _, share := range s.mix.opShares {
-		drawn -= share.fraction
+func (s *mixSource) chooseShare() *opShare {
+	shares, drawn := s.mix.opShares, s.random.Float64()
+	for i := range shares {
+		drawn -= shares[i].fraction
 		if drawn < 0 {
-			return share.kind
+			return &shares[i]
 		}
 	}
-	return s.mix.opShares[len(s.mix.opShares)-1].kind // rounding may leave the sum of the parts slightly below 1
+	return &shares[len(shares)-1] // rounding may leave the sum of the parts slightly below 1
 }
 
 // Done implements Finisher. A key becomes readable once its insert is acknowledged.

@@ -156,8 +156,6 @@ func (r *Standard) halfOfPeak(names []string) float64 {
 }
 
 func (c *StandardConfig) compareWithBareHandler(ctx context.Context, cluster *Cluster, r *Standard) error {
-	// The handler's value does not belong to the keys, so its answers cannot be verified. Both sides must do the same
-	// work. So the mix has no Sizes, which turns off the verification.
 	mix, err := bench.NewMix(bench.MixConfig{Workload: "get", Keys: c.keys(), Seed: c.Seed})
 	if err != nil {
 		return err

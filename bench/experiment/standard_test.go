@@ -39,7 +39,7 @@ func TestTheSet(t *testing.T) {
 		names = append(names, s.Name)
 		mix, err := (&Data{Keys: 10, ValueSize: 128}).newMix(s.Workload)
 		require.NoError(t, err)
-		assert.True(t, mix.ReadsLoaded())
+		assert.True(t, mix.Loadable())
 		assert.NotEqual(t, s.Workers > 0, len(s.HalfOf) > 0, "%s is an open loop or a closed one", s.Name)
 		for _, half := range s.HalfOf {
 			assert.Contains(t, names, half, "measured before")

@@ -74,6 +74,12 @@ func bandsOf(changes []bench.Change) []band {
 		add(c.During, "during", c)
 		add(c.After, "after", c)
 	}
+	// The time beside one change may lie within another. Of nested changes, the shorter one needs its label more.
+	beside = slices.DeleteFunc(beside, func(b band) bool {
+		const overlap = 0.5 // seconds; the borders of neighbouring bands differ by rounding
+		return slices.ContainsFunc(during, func(d band) bool { return min(b.to, d.to)-max(b.from, d.from) > overlap })
+	})
+	slices.SortStableFunc(during, func(a, b band) int { return cmp.Compare(a.to-a.from, b.to-b.from) })
 	return append(during, beside...)
 }
 
@@ -167,8 +173,12 @@ func (t timeline) throughputChart(s bench.Settings) chart {
 	if maxY([]series{failed}) > 0 {
 		c.series = append(c.series, failed)
 	}
+	if s.Stages != "" {
+		asked := t.newSeries("asked for", "faint dashed", false, func(s bench.Second) float64 { return s.Rate })
+		c.series = append(c.series, asked)
+	}
 	most := maxY(c.series)
-	if s.Rate > 0 {
+	if s.Rate > 0 && s.Stages == "" {
 		c.referenceLines = []tick{{s.Rate, "asked for: " + formatCount(s.Rate) + "/s"}}
 		most = max(most, s.Rate)
 	}

@@ -158,6 +158,12 @@ func (v *pageView) addResult(d Document) error {
 		v.Verdict = verdictOf(r)
 	}
 	v.addEvents(eventsOf(r))
+	if header, rows := r.KindTable(); len(rows) > 0 {
+		v.Before = append(slices.Clip(v.Before), Table{Title: "Operations", Header: header, Rows: rows})
+	}
+	if header, rows := r.StageTable(); len(rows) > 0 {
+		v.Before = append(slices.Clip(v.Before), Table{Title: "Stages", Header: header, Rows: rows})
+	}
 	if header, rows := r.ChangeTable(); len(rows) > 0 {
 		note := "The charts shade these periods."
 		v.Before = append(slices.Clip(v.Before), Table{Title: "Changes", Note: note, Header: header, Rows: rows})
@@ -290,6 +296,9 @@ func machineFacts(m bench.Machine, versions bench.Versions) []Fact {
 }
 
 func loopText(s bench.Settings) string {
+	if s.Stages != "" {
+		return "open loop in the stages " + s.Stages
+	}
 	if s.Loop == "open" {
 		return fmt.Sprintf("open loop at %s/s", formatCount(s.Rate))
 	}

@@ -45,7 +45,10 @@ const (
 )
 
 // audit reads every written key. A key counts as lost if it is missing, older than acknowledged, wrong or unreadable.
-func (a *ackedWrites) audit(ctx context.Context, target bench.Target, check func(key, value []byte) error) (lost uint64, findings []string, err error) {
+// Keys that the mix deletes or lets expire may be missing.
+func (a *ackedWrites) audit(
+	ctx context.Context, target bench.Target, mix *bench.Mix,
+) (lost uint64, findings []string, err error) {
 	reading, ctx := errgroup.WithContext(ctx)
 	reading.SetLimit(auditWorkers)
 	var mu sync.Mutex
@@ -56,8 +59,11 @@ func (a *ackedWrites) audit(ctx context.Context, target bench.Target, check func
 				return fmt.Errorf("the audit was cut short: %w", ctx.Err())
 			}
 			found := acked.ReadResult{Err: err, Absent: kverr.CodeOf(err) == kverr.NotFound, Version: read.Version}
+			if found.Absent && mix.MayBeAbsent([]byte(key)) {
+				return nil
+			}
 			if err == nil {
-				found.ValueErr = check([]byte(key), read.Value)
+				found.ValueErr = mix.Check([]byte(key), read.Value)
 			}
 			if _, what := acked.Classify(acked.Write{Outcome: acked.Acknowledged, Version: version}, found); what != "" {
 				mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -24,7 +25,7 @@ type scenarioFile struct {
 		Gateways     yamlInt `yaml:"gateways"`
 	} `yaml:"cluster"`
 	Load struct {
-		Workload     string             `yaml:"workload"`
+		Workload     yamlWorkload       `yaml:"workload"`
 		Distribution bench.Distribution `yaml:"distribution"`
 		Keys         yamlUint           `yaml:"keys"`
 		ValueSize    string             `yaml:"value_size"`
@@ -37,11 +38,31 @@ type scenarioFile struct {
 }
 
 type (
+	yamlWorkload string
 	yamlInt      int
 	yamlUint     uint64
 	yamlFloat    float64
 	yamlDuration time.Duration
 )
+
+// UnmarshalYAML accepts the text of --workload, a list of its items, or a mapping from operations to weights.
+func (w *yamlWorkload) UnmarshalYAML(node *yaml.Node) error {
+	var text strings.Builder
+	text.WriteString(node.Value)
+	for i, item := range node.Content {
+		switch {
+		case item.Kind != yaml.ScalarNode:
+			return fmt.Errorf("line %d: write a mix as {get: 80, put: 20}", item.Line)
+		case node.Kind == yaml.MappingNode && i%2 == 1:
+			text.WriteByte('=')
+		case i > 0:
+			text.WriteByte(',')
+		}
+		text.WriteString(item.Value)
+	}
+	*w = yamlWorkload(text.String())
+	return nil
+}
 
 func (i *yamlInt) UnmarshalYAML(node *yaml.Node) error {
 	return decodeScalar(node, i, func(s string) (yamlInt, error) { n, err := parse.Int(s, 32); return yamlInt(n), err })
@@ -99,8 +120,8 @@ func (f *scenarioFile) scenario() *Scenario {
 		Name: f.Name, About: f.About, Duration: time.Duration(f.Duration), Settle: time.Duration(f.Settle), Events: f.Events,
 		Cluster: Size{Coordinators: int(f.Cluster.Coordinators), Nodes: int(f.Cluster.Nodes), Gateways: int(f.Cluster.Gateways)},
 		Load: Load{
-			Workload: f.Load.Workload, Distribution: f.Load.Distribution, Keys: uint64(f.Load.Keys), ValueSize: f.Load.ValueSize,
-			Rate: float64(f.Load.Rate), Seed: uint64(f.Load.Seed),
+			Workload: string(f.Load.Workload), Distribution: f.Load.Distribution, Keys: uint64(f.Load.Keys),
+			ValueSize: f.Load.ValueSize, Rate: float64(f.Load.Rate), Seed: uint64(f.Load.Seed),
 		},
 	}
 }

@@ -179,6 +179,11 @@ func (s *Scenario) validate() error {
 	if _, err := bench.ParseSizes(s.Load.ValueSize); err != nil {
 		return fmt.Errorf("scenario: %w", err)
 	}
+	l := &s.Load
+	mix := bench.MixConfig{Workload: l.Workload, Keys: bench.Keys{Count: l.Keys}, Distribution: l.Distribution}
+	if _, err := bench.NewMix(mix); err != nil {
+		return fmt.Errorf("scenario: %w", err)
+	}
 	return nil
 }
 

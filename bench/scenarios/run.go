@@ -120,7 +120,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	others.Wait()
 	r.OnText("reading back what was acknowledged")
 	r.sampledKeyLoad.Audit(ctx)
-	lost, findings, err := r.ackedWrites.audit(ctx, c.Target, r.mix.Check)
+	lost, findings, err := r.ackedWrites.audit(ctx, c.Target, r.mix)
 	if err != nil {
 		return nil, err
 	}
@@ -156,11 +156,12 @@ func (r *scenarioRun) prepare(ctx context.Context) error {
 		}
 		r.steps = append(r.steps, &step{scheduledAt: e.At, events: []Event{e}})
 	}
-	if !r.mix.ReadsLoaded() {
+	if !r.mix.Loadable() {
 		return nil
 	}
 	r.OnText(fmt.Sprintf("writing %d keys", s.Load.Keys))
 	r.loadResult, err = bench.Load(ctx, bench.LoadConfig{Target: r.Target, Keys: r.mix.Keys, Sizes: sizes, Seed: s.Load.Seed})
+	r.mix.MarkComplete()
 	return err
 }
 

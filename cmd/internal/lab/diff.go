@@ -1,12 +1,9 @@
 package lab
 
 import (
-	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,8 +15,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-const diffHelp = `Compare runs before and after a change, and exit with 1 on a regression. Both sides must have used
-the same settings.
+const diffHelp = `Compare runs or sweeps before and after a change, and exit with 1 on a regression. Both sides must have
+used the same settings.
 
 For each figure, the command prints the ratio of the geometric means and its confidence interval (Student's t, on the
 logarithms). A figure has regressed if it is worse by more than --bound and its interval excludes 1. The intervals have
@@ -33,7 +30,11 @@ outage.
 The intervals come from repeated runs. 'kring bench run --repeat 5 --json a.json' saves five runs in one file, and each
 side may list several files, separated by commas. Alternate between the two sides on an otherwise idle machine. With a
 single run on each side, the command uses the variation from second to second instead. For runs shorter than three
-seconds, the ratio alone decides.`
+seconds, the ratio alone decides. "needs repeats" marks a ratio that is too far from 1 to call it no change, but may be
+chance.
+
+For results of --sweep, the command compares the capacity. Its interval also covers the gap between the last rate that a
+sweep held and the first that it missed.`
 
 func newDiff() *cobra.Command {
 	var (
@@ -48,17 +49,9 @@ func newDiff() *cobra.Command {
   kring bench diff a1.json,a2.json,a3.json b1.json,b2.json,b3.json`,
 		Args: cli.RangeArgs(2, 2, "two files that --json wrote, or lists of them"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			before, err := readResults(args[0])
+			all, notes, err := diffFiles(args[0], args[1], bound)
 			if err != nil {
 				return err
-			}
-			after, err := readResults(args[1])
-			if err != nil {
-				return err
-			}
-			all, notes, err := bench.Diff(before, after, bound)
-			if err != nil {
-				return exit.With(exit.Usage, err)
 			}
 			if format == output.JSON {
 				err = output.WriteJSON(cmd.OutOrStdout(), map[string]any{"figures": all, "notes": notes})
@@ -74,19 +67,46 @@ func newDiff() *cobra.Command {
 	return cmd
 }
 
+func diffFiles(beforePaths, afterPaths string, bound float64) (all []bench.Difference, notes []string, err error) {
+	before, sweepsBefore, err := readResults(beforePaths)
+	if err != nil {
+		return nil, nil, err
+	}
+	after, sweepsAfter, err := readResults(afterPaths)
+	if err != nil {
+		return nil, nil, err
+	}
+	switch {
+	case len(sweepsBefore)+len(sweepsAfter) == 0:
+		all, notes, err = bench.Diff(before, after, bound)
+	case len(before)+len(after) == 0:
+		all, notes, err = bench.DiffSweeps(sweepsBefore, sweepsAfter, bound)
+	default:
+		err = errors.New("the files have sweeps and single runs: compare sweeps with sweeps, or runs with runs")
+	}
+	return all, notes, exit.With(exit.Usage, err)
+}
+
 func printDiff(w io.Writer, all []bench.Difference, notes []string) error {
 	header := []string{"figure", "before", "after", "ratio", "95% interval", "runs", ""}
 	var rows [][]string
 	for _, d := range all {
 		interval, ratio := "one run: none", fmt.Sprintf("%.3f", d.Ratio)
-		if d.Low != nil {
+		switch {
+		case d.Low != nil && d.High != nil:
 			interval = fmt.Sprintf("%.3f to %.3f", *d.Low, *d.High)
+		case d.Low != nil:
+			interval = fmt.Sprintf("at least %.3f", *d.Low)
+		case d.High != nil:
+			interval = fmt.Sprintf("at most %.3f", *d.High)
+		case d.Figure == bench.CapacityFigure:
+			interval = "none"
 		}
 		if d.Ratio == 0 {
 			ratio, interval = "", ""
 		}
 		rows = append(rows, []string{
-			d.Figure, strconv.FormatFloat(d.A, 'g', 5, 64), strconv.FormatFloat(d.B, 'g', 5, 64), ratio, interval,
+			d.Figure, d.Format(d.A), d.Format(d.B), ratio, interval,
 			fmt.Sprintf("%d, %d", d.RunsA, d.RunsB), d.Verdict,
 		})
 	}
@@ -107,7 +127,11 @@ func regressionError(all []bench.Difference, bound float64) error {
 		switch {
 		case !d.Regression:
 		case d.Ratio == 0: // the bound does not apply
-			others = append(others, fmt.Sprintf("%s rose from %.3g to %.3g", d.Figure, d.A, d.B))
+			verb := "rose"
+			if d.HigherIsBetter {
+				verb = "fell"
+			}
+			others = append(others, fmt.Sprintf("%s %s from %s to %s", d.Figure, verb, d.Format(d.A), d.Format(d.B)))
 		default:
 			ratios = append(ratios, d.Figure)
 		}
@@ -121,28 +145,21 @@ func regressionError(all []bench.Difference, bound float64) error {
 	return errors.New(strings.Join(others, "; "))
 }
 
-// readResults reads the runs from files. Commas separate the files in paths, and each file may hold several runs. Of a scenario, it
-// reads the run of its load.
-func readResults(paths string) (all []*bench.Result, err error) {
+// readResults reads runs and sweeps. Commas separate the files in paths, and each file may hold several results. Of a
+// scenario, it reads the run of its load.
+func readResults(paths string) (runs []*bench.Result, sweeps []*bench.SweepResult, err error) {
 	for path := range strings.SplitSeq(paths, ",") {
-		documents, err := readDocuments(path, "kring bench run")
+		pages, err := readPages(path)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		for _, document := range documents {
-			var r struct {
-				bench.Result
-				OfScenario *bench.Result `json:"result"`
+		for _, page := range pages {
+			if page.Sweep != nil {
+				sweeps = append(sweeps, page.Sweep)
+			} else {
+				runs = append(runs, page.Result)
 			}
-			if err := json.Unmarshal(document, &r); err != nil {
-				return nil, exit.Usagef("%s is no result of kring bench run: %v", path, err)
-			}
-			run := cmp.Or(r.OfScenario, &r.Result)
-			if run.Settings.Workload == "" {
-				return nil, exit.Usagef("%s is no result of kring bench run or scenario", path)
-			}
-			all = append(all, run)
 		}
 	}
-	return all, nil
+	return runs, sweeps, nil
 }

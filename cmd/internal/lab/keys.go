@@ -22,81 +22,95 @@ type runKeys struct {
 	flags   *runFlags
 	cmd     *cobra.Command
 	target  bench.Target
-	mix     *bench.Mix
 	textOut io.Writer
+	sets    []*runKeySet
+	notes   []string // remarks about the state of the keys, for the result
+}
 
-	notes          []string // remarks about the state of the keys, for the result
-	mayHaveWritten bool     // the run may have written keys
-	allKeysExist   bool     // every key of the workload exists
+type runKeySet struct {
+	*bench.KeySet
+	survey         *bench.Survey // names the keys to load; may be nil
+	rewrites       bool          // --load applies
+	mayHaveWritten bool          // the run may have written keys
+	allKeysExist   bool
 }
 
 // prepare makes sure that the keys which the workload reads exist, and that it overwrites no key of an application.
-func (k *runKeys) prepare(ctx context.Context) error {
+// It writes nothing before it has checked all keys.
+func (k *runKeys) prepare(ctx context.Context, mix *bench.Mix) error {
+	for _, set := range mix.KeySets() {
+		s := &runKeySet{KeySet: set, rewrites: k.flags.load && set.Loadable()}
+		k.sets = append(k.sets, s)
+		if err := k.check(ctx, s); err != nil {
+			return err
+		}
+	}
+	for _, s := range k.sets {
+		if err := k.load(ctx, s, mix); err != nil {
+			return err
+		}
+		if s.allKeysExist {
+			s.MarkComplete()
+		}
+	}
+	return nil
+}
+
+func (k *runKeys) check(ctx context.Context, s *runKeySet) error {
 	f := k.flags
-	skipsLoad := f.noLoad && k.mix.ReadsLoaded() // counters are always loaded
-	if skipsLoad && k.mix.Reads() {
+	skipsLoad := f.noLoad && s.Loadable() // counters are always loaded
+	if skipsLoad && s.Reads() {
 		k.notes = append(k.notes, "with --no-load, keys that were never loaded count as not_found: "+
 			"leave it out, or use kring bench load")
 	}
-	if skipsLoad && !k.mix.Writes() {
+	if skipsLoad && !s.Writes() {
 		return nil
 	}
 	if skipsLoad { // reading all keys would delay the run, and fill the caches that it measures
-		loaded, err := bench.WasLoaded(ctx, k.target, k.mix)
+		loaded, err := bench.WasLoaded(ctx, k.target, s.KeySet)
 		if err != nil {
 			return fmt.Errorf("check the keys before the run: %w", err)
 		}
 		if loaded {
-			k.mayHaveWritten = true
 			return nil
 		}
 	}
-	if f.load && !k.mix.Writes() { // the survey would read only some of the values
-		if err := checkNoForeignKeys(ctx, k.target, k.mix.Range(), k.textOut, f.quiet); err != nil {
-			return err
-		}
-		return k.loadAll(ctx)
+	if s.rewrites && !s.Writes() { // the survey would read only some of the values
+		return checkNoForeignKeys(ctx, k.target, s.Range(), k.textOut, f.quiet)
 	}
-	survey, err := bench.TakeSurvey(ctx, k.target, k.mix, newProgressPrinter(k.textOut, f.quiet, checkProgress))
-	if err != nil {
-		return fmt.Errorf("check the keys before the run: %w", err)
-	}
-	checksValues := k.mix.Reads() && k.mix.Verifies() && !f.skipVerify
+	survey, err := bench.TakeSurvey(ctx, k.target, s.KeySet, newProgressPrinter(k.textOut, f.quiet, checkProgress))
 	switch {
-	case survey.Foreign > 0 && (checksValues || k.mix.Writes()):
+	case err != nil:
+		return fmt.Errorf("check the keys before the run: %w", err)
+	case survey.Foreign > 0 && (s.Writes() || !f.skipVerify):
 		return foreignKeysError(survey.ForeignKeys)
-	case skipsLoad:
-		k.mayHaveWritten = true
-		return nil
-	case f.load:
-		return k.loadAll(ctx)
+	case !skipsLoad:
+		s.survey = survey
 	}
-	if survey.OtherSize > 0 {
-		k.notes = append(k.notes, fmt.Sprintf("earlier runs left %s with another size than --value-size %s: --load writes all keys again",
-			wording.Plural(int(survey.OtherSize), "key"), k.mix.Sizes))
-	}
-	k.mayHaveWritten = true
-	if survey.Missing > 0 {
-		fmt.Fprintf(k.textOut, "loading %s that the workload reads\n", wording.Plural(int(survey.Missing), "key"))
-		loaded, err := survey.Load(ctx, k.target, newProgressPrinter(k.textOut, f.quiet, fmt.Sprintf("load: %%d of %d keys\n", survey.Missing)))
-		if err != nil {
-			return err
-		}
-		printLoaded(k.textOut, loaded)
-	}
-	k.allKeysExist = k.mix.NeedsKeys() && survey.Foreign == 0
 	return nil
 }
 
-// loadAll writes every key of the workload.
-func (k *runKeys) loadAll(ctx context.Context) error {
-	config := bench.LoadConfig{Target: k.target, Keys: k.mix.Keys, Sizes: k.mix.Sizes, Seed: k.mix.Seed}
-	loaded, err := benchLoad(ctx, config, k.textOut, k.flags.quiet)
-	k.mayHaveWritten, k.allKeysExist = loaded.Keys > 0, err == nil
-	if k.allKeysExist {
+func (k *runKeys) load(ctx context.Context, s *runKeySet, mix *bench.Mix) (err error) {
+	var loaded bench.Loaded
+	s.mayHaveWritten = s.Writes() || s.survey != nil
+	switch {
+	case s.rewrites:
+		config := bench.LoadConfig{Target: k.target, Keys: mix.Keys, Sizes: mix.Sizes, Seed: mix.Seed}
+		loaded, err = benchLoad(ctx, config, k.textOut, k.flags.quiet)
+		s.mayHaveWritten = loaded.Keys > 0
+	case s.survey != nil && s.survey.Missing > 0:
+		fmt.Fprintf(k.textOut, "loading %s that the workload reads\n", wording.Plural(s.survey.Missing, "key"))
+		progress := newProgressPrinter(k.textOut, k.flags.quiet, fmt.Sprintf("load: %%d of %d keys\n", s.survey.Missing))
+		loaded, err = s.survey.Load(ctx, k.target, progress)
+	}
+	if err != nil {
+		return err
+	}
+	if loaded.Keys > 0 {
 		printLoaded(k.textOut, loaded)
 	}
-	return err
+	s.allKeysExist = s.rewrites || s.survey != nil && s.NeedsKeys() && s.survey.Foreign == 0
+	return nil
 }
 
 const checkProgress = "check: %d keys found\n"
@@ -120,14 +134,20 @@ func foreignKeysError(found bench.ForeignKeys) error {
 
 // finish removes the keys if --clean is given, and otherwise names them. Further keys of earlier runs and loads are not this run's.
 func (k *runKeys) finish() error {
-	ranges := k.mix.OwnRanges()
-	if !k.mayHaveWritten {
-		return nil
-	}
-	if !k.flags.clean {
-		for _, keys := range ranges {
-			k.flags.target.printLeftoverKeys(k.textOut, keys, k.allKeysExist && keys.First+keys.Count == k.mix.Keys.Count)
+	var ranges []bench.KeyRange
+	for _, s := range k.sets {
+		if !s.mayHaveWritten {
+			continue
 		}
+		for _, keys := range s.OwnRanges() {
+			ranges = append(ranges, keys)
+			if !k.flags.clean {
+				all := s.allKeysExist && !s.Deletes() && keys.First+keys.Count == k.flags.keys.Count
+				k.flags.target.printLeftoverKeys(k.textOut, keys, all)
+			}
+		}
+	}
+	if !k.flags.clean || len(ranges) == 0 {
 		return nil
 	}
 	ctx, stop := service.SignalContext(k.cmd.Context()) // the first signal may have ended the run

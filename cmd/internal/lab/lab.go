@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/signal"
 	"strings"
@@ -21,6 +22,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
 	"github.com/kringdb/kring/internal/spawn"
+	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -42,6 +44,7 @@ func NewCommand() *cobra.Command {
 	audit.AddCommand(newAuditWrite(), newAuditVerify())
 	cmd.AddCommand(newLoad(), newRun(), newClean(), audit, newScenario(), newReport(), newDiff())
 	SurviveClosedPipes(cmd)
+	refuseRepeatedFlags(cmd)
 	return cmd
 }
 
@@ -124,6 +127,9 @@ func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
 		}
 		connections := cmp.Or(f.connections, min(max(f.maxInFlight, defaultCallers), maxCallers))
 		config := bench.RESTConfig{Connections: connections, Timeout: f.timeout, TLS: secure, Token: options.Token}
+		if system.Simulated() == nil {
+			config.LookupHost = net.DefaultResolver.LookupHost
+		}
 		if f.kind == targetRedis {
 			config.Addresses = f.redisURLs()
 			t, err := bench.NewRedis(config)

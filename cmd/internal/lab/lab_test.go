@@ -140,7 +140,7 @@ func TestBenchDiff(t *testing.T) {
 		code, _, errs := kring("bench", "run", "--addr", address, "--workload", "put", "--duration", "100ms", "--closed", "2", "--quiet",
 			"--repeat", "3", "--json", a)
 		require.Equal(t, exit.OK, code, errs)
-		runs, err := readResults(a)
+		runs, _, err := readResults(a)
 		require.NoError(t, err)
 		require.Len(t, runs, 3)
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/internal/wording"
 )
@@ -16,8 +17,9 @@ import (
 // keyFlags holds the flags that define the keys and values.
 type keyFlags struct {
 	bench.Keys
-	sizes string
-	seed  uint64
+	sizes        string
+	compressible float64
+	seed         uint64
 }
 
 func (f *keyFlags) register(cmd *cobra.Command) {
@@ -25,7 +27,18 @@ func (f *keyFlags) register(cmd *cobra.Command) {
 	flags.Uint64Var(&f.Count, "keys", 100_000, "number of keys")
 	flags.StringVar(&f.Prefix, "key-prefix", bench.DefaultKeyPrefix, "prefix of every key")
 	flags.StringVar(&f.sizes, "value-size", "128", "value size in bytes, or uniform:MIN-MAX, zipfian:MIN-MAX, histogram:FILE")
+	flags.Float64Var(&f.compressible, "compressible", 0, "share of each value that compression can remove, such as 50%")
+	config.MarkPercentFlags(flags, "compressible")
 	flags.Uint64Var(&f.seed, "seed", 1, "the same seed chooses the same operations and sizes")
+}
+
+func (f *keyFlags) parseSizes() (bench.Sizes, error) {
+	if inRange := f.compressible >= 0 && f.compressible <= 1; !inRange {
+		return bench.Sizes{}, exit.Usagef("--compressible %g: write a share from 0%% to 100%%", f.compressible)
+	}
+	sizes, err := bench.ParseSizes(f.sizes)
+	sizes.Compressible = f.compressible
+	return sizes, exit.With(exit.Usage, err)
 }
 
 const loadHelp = `Load test data for 'kring bench run'. The command writes each key once, retries refused writes
@@ -51,8 +64,8 @@ func newLoad() *cobra.Command {
 		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
-			if config.Sizes, err = bench.ParseSizes(keys.sizes); err != nil {
-				return exit.With(exit.Usage, err)
+			if config.Sizes, err = keys.parseSizes(); err != nil {
+				return err
 			}
 			if keys.Count == 0 || config.Rate < 0 || config.Workers < 1 || config.Attempts < 1 {
 				return exit.Usagef("--keys, --workers and --attempts must be 1 or more, --rate 0 or more")

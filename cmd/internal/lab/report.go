@@ -65,7 +65,7 @@ func pageOfSweep(r *bench.SweepResult) report.Document {
 
 // readPages returns a page for each result in a file.
 func readPages(path string) (pages []report.Document, err error) {
-	documents, err := readDocuments(path, "kring bench")
+	documents, err := readDocuments(path)
 	if err != nil {
 		return nil, err
 	}

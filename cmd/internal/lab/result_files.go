@@ -12,8 +12,8 @@ import (
 const maxResultFileBytes = 1 << 30
 
 // readDocuments returns all results in a file that --json wrote. It has several after --repeat, or if runs appended to it. The file is
-// read once, so it may be a pipe. what names the expected content, for errors.
-func readDocuments(path, what string) (all []json.RawMessage, err error) {
+// read once, so it may be a pipe.
+func readDocuments(path string) (all []json.RawMessage, err error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, exit.With(exit.Usage, err)
@@ -30,7 +30,7 @@ func readDocuments(path, what string) (all []json.RawMessage, err error) {
 		case errors.Is(err, io.EOF):
 			return all, nil
 		case err != nil:
-			return nil, exit.Usagef("%s is no result of %s: %v", path, what, err)
+			return nil, exit.Usagef("%s is no result of kring bench: %v", path, err)
 		}
 		all = append(all, document)
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"time"
 
@@ -18,39 +17,44 @@ import (
 )
 
 const runHelp = `Run a load test against a cluster. The command prints each second's results and the cluster's events,
-and ends with a summary and a verdict. For each join, removal and failover during the run, the summary has
-its duration, and the rate, the latency and the failures before, during and after it.
+and ends with a summary and a verdict. For each join, removal, restart and failure during the run, the
+summary has its duration, and the rate, the latency and the failures before, during and after it.
 
 --rate runs an open loop: operations start on a schedule, and latency counts from the scheduled start, so stalls show in
 full. The service time, counted from the actual start, is printed too. --closed runs a closed loop: each worker starts
 an operation when its previous one ends. This finds the peak throughput, but its p99 hides stalls.
 
-Workloads a to f follow YCSB, and use zipfian keys unless noted:
-  a     half reads, half updates
-  b     95% reads, 5% updates
-  c     reads
-  d     95% reads, 5% inserts; the latest keys are the most popular
-  e     95% short scans of up to 100 keys, 5% inserts
-  f     half reads, half reads followed by an update of the key (rmw)
-  get   reads, uniform
-  put   updates, uniform
-  incr  increments counters
-  page  lists 100 keys at a time
-  list  lists all keys at a time
-  prefix  lists the ten keys of a prefix, with their values
+--stages 30s:0-1000,2m:1000,10s:5000 runs an open loop with a ramp, a plateau and a peak, and reports each stage.
 
---reads 80% sets a custom share of reads instead, with uniform keys.
+--workload takes a mix of operations with weights, such as get=80,put=15,put-ttl:30s=5:
+  get, put, delete
+  put-ttl:1m    writes a value that expires
+  insert        writes a new key
+  incr          increments a counter
+  cas           reads a key, and writes it if it is unchanged
+  rmw           reads a key, and writes it
+  list:10       lists so many keys with their values
+  scan:100      lists so many keys; also scan:all and scan:prefix
+  batch-get:10  reads so many keys in one request
+  batch-put:10  writes so many keys in one request
+  put-all:2     writes so many keys in a transaction
+  transfer:2    reads so many keys, and writes them if they are unchanged;
+                after a conflict, it starts again
 
-Transaction workloads, with uniform keys:
-  transfer  reads two keys, and writes both if they are unchanged; after a
-            conflict, it starts again
-  pair      writes two keys
-  wide      writes 1,024 keys
+It also takes the name of a mix. a to f follow YCSB. They and incr have zipfian keys, and all others uniform keys:
+  a  get=50,put=50      get, put, incr, transfer
+  b  get=95,put=5       page    scan:100
+  c  get                list    scan:all
+  d  get=95,insert=5    prefix  scan:prefix: ten keys with their values
+  e  scan=95,insert=5   pair    put-all:2
+  f  get=50,rmw=50      wide    put-all:1024
+
+In d, the latest keys are the most popular. --reads 80% is short for get=80,put=20.
 
 Keys: the run first loads the keys that the workload reads, if they are missing. If one of its keys holds a value of another
 program, it stops and changes nothing; --no-load checks only a sample of keys that a load has filled. At the end it
-names the keys that it leaves; --clean removes them. Every value carries a checksum. A value that is read back wrong
-counts as the error "corrupt", and the command exits with 1.
+names the keys that it leaves; --clean removes them. Every value carries a checksum. A wrong value, a lost key or an
+outdated version counts as the error "corrupt", and the command exits with 1.
 
 Thresholds: if the run misses --max-p99, --max-failed or --min-rate, the command exits with 1. Operations that hang or are
 never sent count against them. A run with thresholds also fails if it is interrupted before its --duration ends, or in an
@@ -61,7 +65,7 @@ throughput misses its target, and then bisects the last interval. If the load ge
 a lower bound. --sweep-beyond 3 continues up to three times the knee, and --html plots throughput against offered load.
 
 Several gateways: a gateway in --addr that announces its stop gets no requests until it is ready again, so a
-rolling restart needs no proxy. A request that may have arrived is never repeated.
+rolling restart needs no proxy. Each IP address of a name counts as a gateway. A request that may have arrived is never repeated.
 
 Zones: name one gateway of each zone in --addr. Requests use them in turn, and the summary has each zone's share of near reads.
 
@@ -74,6 +78,7 @@ most frequent) or histogram:FILE.`
 
 const runExamples = `  kring bench run
   kring bench run --workload b --rate 5000 --duration 30s --html run.html
+  kring bench run --workload get=80,put=15,cas=5 --stages 10s:0-2000,1m:2000
   kring bench run --rate 1000 --min-rate 1000 --max-p99 50ms \
       --max-failed 0 --clean
   kring bench run --workload put --closed 64 --json put.json --csv put.csv
@@ -88,6 +93,7 @@ type runFlags struct {
 	keys              keyFlags
 	workload          string
 	readShare         string
+	stages            string
 	distribution      string
 	hotspot           bench.Hot
 	sweep             sweepFlags
@@ -119,13 +125,16 @@ func newRun() *cobra.Command {
 	f.keys.register(cmd)
 	seed := flags.Lookup("seed")
 	seed.DefValue, seed.Usage = "0", seed.Usage+" (a new one unless given)"
-	flags.StringVar(&f.workload, "workload", "a", strings.Join(bench.WorkloadNames(), ", "))
+	flags.StringVar(&f.workload, "workload", "a",
+		"a mix, such as get=80,put=20, or one of "+strings.Join(bench.WorkloadNames(), ", "))
 	flags.StringVar(&f.readShare, "reads", "", "instead of --workload: this share of reads, such as 80%; the rest are updates")
 	flags.StringVar(&f.distribution, "distribution", "", "key distribution: uniform, zipfian, latest or hotspot (default: the workload's)")
 	flags.Float64Var(&f.hotspot.Keys, "hot-keys", bench.DefaultHot.Keys, "hotspot: share of the keys that are hot")
 	flags.Float64Var(&f.hotspot.Operations, "hot-operations", bench.DefaultHot.Operations, "hotspot: share of the operations on hot keys")
 	config.MarkPercentFlags(flags, "hot-keys", "hot-operations")
 	flags.Float64Var(&f.pace.Rate, "rate", 0, "open loop: operations a second")
+	flags.StringVar(&f.stages, "stages", "",
+		"open loop: instead of --rate and --duration, a list of DURATION:RATE, or DURATION:FROM-TO for a ramp")
 	f.sweep.register(cmd)
 	flags.IntVar(&f.closedLoopWorkers, "closed", 0, "closed loop: workers (64 if neither this nor --rate is given)")
 	flags.IntVar(&f.maxInFlight, "outstanding", defaultOutstanding, "open loop: maximum operations in flight")
@@ -136,7 +145,7 @@ func newRun() *cobra.Command {
 	flags.BoolVar(&f.noLoad, "no-load", false, "do not load the keys: reads of missing keys fail with not_found")
 	flags.BoolVar(&f.clean, "clean", false, "afterwards remove the keys of --keys, and those that this run has inserted")
 	flags.BoolVar(&f.skipVerify, "no-verify", false, "do not check the values read")
-	flags.IntVar(&f.repeat, "repeat", 1, "number of runs; --json saves them all for kring bench diff")
+	flags.IntVar(&f.repeat, "repeat", 1, "number of runs or sweeps; --json saves them all for kring bench diff")
 	flags.BoolVar(&f.quiet, "quiet", false, "print the summary only")
 	f.thresholds.register(cmd)
 	f.outputs.register(cmd)
@@ -146,7 +155,7 @@ func newRun() *cobra.Command {
 
 // newWorkload creates the workload that the flags describe. All runs of --repeat share it.
 func (f *runFlags) newWorkload() (*bench.Mix, error) {
-	sizes, err := bench.ParseSizes(f.keys.sizes)
+	sizes, err := f.keys.parseSizes()
 	if err != nil {
 		return nil, err
 	}
@@ -154,9 +163,42 @@ func (f *runFlags) newWorkload() (*bench.Mix, error) {
 	if f.readShare != "" {
 		name = "reads:" + f.readShare
 	}
-	return bench.NewMix(bench.MixConfig{
+	mix, err := bench.NewMix(bench.MixConfig{
 		Workload: name, Keys: f.keys.Keys, Distribution: bench.Distribution(f.distribution), Hot: f.hotspot, Sizes: sizes, Seed: f.keys.seed,
 	})
+	if err != nil {
+		return nil, err
+	}
+	for _, kind := range mix.Kinds() {
+		if f.target.kind == targetRedis && !bench.RedisSupports(kind) {
+			return nil, fmt.Errorf("--target redis does not have the operation %v: use --target rest or client", kind)
+		}
+	}
+	if f.load && !mix.Loadable() {
+		return nil, errors.New("--load writes no counters or expiring values: leave it out, the run creates them")
+	}
+	return mix, nil
+}
+
+// parseStages returns the stages, if any, and sets the rate to their mean.
+func (f *runFlags) parseStages(cmd *cobra.Command) (bench.Stages, error) {
+	if f.stages == "" {
+		return nil, nil
+	}
+	for _, other := range []string{"rate", "duration", "closed", "sweep"} {
+		switch flags := cmd.Flags(); {
+		case config.Overrides(flags, other, "stages"):
+			return nil, nil
+		case flags.Changed(other) && !config.Overrides(flags, "stages", other):
+			return nil, exit.Usagef("--stages and --%s: give one of them; the stages set the rate and the duration", other)
+		}
+	}
+	stages, err := bench.ParseStages(f.stages)
+	if err != nil {
+		return nil, exit.Usagef("--stages: %w", err)
+	}
+	f.pace.Rate, f.closedLoopWorkers, f.sweep.enabled = stages.MeanRate(), 0, false
+	return stages, nil
 }
 
 // check returns an error for flags that contradict each other.
@@ -164,11 +206,9 @@ func (f *runFlags) check(cmd *cobra.Command) error {
 	switch {
 	case f.readShare != "" && cmd.Flags().Changed("workload"):
 		return exit.Usagef("--reads and --workload: give one of them")
-	case f.target.kind == targetRedis && slices.Contains([]string{"e", "page", "list", "prefix", "transfer", "pair", "wide"}, strings.ToLower(f.workload)):
-		return exit.Usagef("--workload %s lists keys or runs transactions: use --target rest or client", f.workload)
 	case f.pace.Rate > 0 && f.closedLoopWorkers > 0:
 		return exit.Usagef("--rate and --closed: give one of them, an open loop or a closed one")
-	case f.repeat < 1 || f.repeat > 1 && (f.sweep.enabled || f.outputs.html+f.outputs.csv+f.outputs.histograms != ""):
+	case f.repeat < 1 || f.repeat > 1 && f.outputs.html+f.outputs.csv+f.outputs.histograms != "":
 		return exit.Usagef("--repeat %d: write 1 or more, and of repeats only --json", f.repeat)
 	case f.sweep.enabled && f.closedLoopWorkers > 0:
 		return exit.Usagef("--sweep and --closed: a sweep is of open loops")
@@ -179,6 +219,10 @@ func (f *runFlags) check(cmd *cobra.Command) error {
 }
 
 func (f *runFlags) run(cmd *cobra.Command) (err error) {
+	stages, err := f.parseStages(cmd)
+	if err != nil {
+		return err
+	}
 	if err := f.check(cmd); err != nil {
 		return err
 	}
@@ -192,9 +236,6 @@ func (f *runFlags) run(cmd *cobra.Command) (err error) {
 	workload, err := f.newWorkload()
 	if err != nil {
 		return exit.With(exit.Usage, err)
-	}
-	if f.load && !workload.ReadsLoaded() {
-		return exit.Usagef("--load writes values that are no numbers: leave it out, the run creates its counters")
 	}
 	f.pace.Workers = f.closedLoopWorkers
 	if f.pace.Open() || f.sweep.enabled {
@@ -213,7 +254,7 @@ func (f *runFlags) run(cmd *cobra.Command) (err error) {
 	return f.target.withTarget(cmd, func(ctx context.Context, target bench.Target) error {
 		config := bench.Config{
 			Target: target, Workload: workload, Pace: f.pace, WarmUp: f.warmUp, Duration: f.duration, Unverified: f.skipVerify,
-			Processes: processes, Thresholds: thresholds,
+			Processes: processes, Thresholds: thresholds, Stages: stages,
 		}
 		if err := config.Validate(); err != nil {
 			return exit.With(exit.Usage, err)
@@ -221,8 +262,8 @@ func (f *runFlags) run(cmd *cobra.Command) (err error) {
 		if err := f.sweep.check(config); err != nil {
 			return err
 		}
-		keys := runKeys{flags: f, cmd: cmd, target: target, mix: workload, textOut: out.textOut}
-		if err := keys.prepare(ctx); err != nil {
+		keys := runKeys{flags: f, cmd: cmd, target: target, textOut: out.textOut}
+		if err := keys.prepare(ctx, workload); err != nil {
 			if ctx.Err() != nil {
 				err = errors.New("interrupted before the run began")
 			}
@@ -250,9 +291,6 @@ func (f *runFlags) measure(ctx context.Context, c bench.Config, out *benchOutput
 		defer func() { err = errors.Join(err, events.Close()) }()
 	}
 	c.Events, _ = events.(bench.EventSource)
-	if f.sweep.enabled {
-		return f.sweep.run(ctx, c, out, f.quiet)
-	}
 	var missed []error // a missed threshold does not end the repeats
 	for n := range f.repeat {
 		if n > 0 {
@@ -261,11 +299,13 @@ func (f *runFlags) measure(ctx context.Context, c bench.Config, out *benchOutput
 		if f.repeat > 1 {
 			fmt.Fprintf(out.textOut, "\nrun %d of %d\n", n+1, f.repeat)
 		}
-		result, err := runOnce(ctx, c, out)
-		if result == nil {
-			return "", err
+		var miss error
+		if f.sweep.enabled {
+			verdict, miss, err = f.sweep.run(ctx, c, out, f.quiet)
+		} else {
+			verdict, miss, err = runOnce(ctx, c, out)
 		}
-		verdict, missed = result.Verdict(), append(missed, result.Missed())
+		missed = append(missed, miss)
 		if err != nil || ctx.Err() != nil {
 			return verdict, errors.Join(append(missed, err)...)
 		}
@@ -305,18 +345,18 @@ func (m *missingEvents) Events(context.Context, uint64) (bench.ClusterEvents, er
 
 func (*missingEvents) Close() error { return nil }
 
-// runOnce returns the result if the run has started, even with an error.
-func runOnce(ctx context.Context, c bench.Config, out *benchOutput) (*bench.Result, error) {
+// runOnce prints the result except for the verdict. It returns that, and the missed thresholds, if the run has started.
+func runOnce(ctx context.Context, c bench.Config, out *benchOutput) (verdict string, missed, err error) {
 	out.attach(&c)
 	runner, err := bench.NewRunner(c)
 	if err != nil {
-		return nil, exit.With(exit.Usage, err)
+		return "", nil, exit.With(exit.Usage, err)
 	}
 	result, err := runner.Run(ctx)
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
 	result.Notes = append(result.Notes, nearReadNotes(ctx, c.Target)...)
 	out.printer.Figures(result)
-	return result, errors.Join(out.save(result, pageOfRun(result)), result.Err())
+	return result.Verdict(), result.Missed(), errors.Join(out.save(result, pageOfRun(result)), result.Err())
 }

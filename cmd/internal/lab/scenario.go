@@ -40,6 +40,8 @@ the output of --print, or from this file:
     60s: drain n2
     90s: [kill -9 n4, stop coordinators]
 
+The workload may be a mix, as in {get: 80, put: 20}: see 'kring bench run --help'.
+
 An event is "add node", "rolling restart", or an action followed by a member, such as n1, c1 or g1. The actions are
 drain, remove, kill -9, stop, start, restart, pause and resume. With kill -9, stop and start, "coordinators" selects all
 coordinators.`

@@ -42,8 +42,10 @@ func (f *sweepFlags) check(c bench.Config) error {
 	return exit.With(exit.Usage, bench.Sweep{Config: c, Growth: f.growthFactor, Limit: f.maxP99, Beyond: f.maxOverloadFactor}.Check())
 }
 
-// run carries out the sweep. It prints the result except for the verdict, which it returns.
-func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, quiet bool) (verdict string, err error) {
+// run carries out the sweep. Its results are those of runOnce.
+func (f *sweepFlags) run(
+	ctx context.Context, c bench.Config, out *benchOutput, quiet bool,
+) (verdict string, missed, err error) {
 	out.attach(&c)
 	s := bench.Sweep{Config: c, Growth: f.growthFactor, Refine: f.bisections, Limit: f.maxP99, Beyond: f.maxOverloadFactor}
 	if s.Refine == 0 {
@@ -54,7 +56,7 @@ func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, 
 	}
 	result, err := s.Run(ctx)
 	if result == nil {
-		return "", exit.With(exit.Usage, err)
+		return "", nil, exit.With(exit.Usage, err)
 	}
 	if quiet {
 		for _, step := range result.Steps {
@@ -65,5 +67,5 @@ func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, 
 	if err != nil {
 		err = fmt.Errorf("%w; what was measured so far is above", err)
 	}
-	return result.Verdict, errors.Join(err, out.save(result, pageOfSweep(result)), result.Missed())
+	return result.Verdict, result.Missed(), errors.Join(err, out.save(result, pageOfSweep(result)))
 }

@@ -174,24 +174,27 @@ func putOps(keys, values [][]byte) []clientv3.Op {
 	return ops
 }
 
-// Scan implements bench.Scanner, with one range request.
-func (s *store) Scan(ctx context.Context, from []byte, limit int) (keys int, err error) {
-	return s.list(ctx, from, clientv3.WithFromKey(), clientv3.WithKeysOnly(), clientv3.WithLimit(int64(limit)))
-}
-
-// ListPrefix lists the keys that begin with prefix, with their values, in one range request.
-func (s *store) ListPrefix(ctx context.Context, prefix []byte) (keys int, err error) {
-	return s.list(ctx, prefix, clientv3.WithPrefix())
-}
-
-func (s *store) list(ctx context.Context, key []byte, options ...clientv3.OpOption) (keys int, err error) {
+// List implements bench.Lister, with one range request.
+func (s *store) List(ctx context.Context, l bench.Listing, visit func(key, value []byte) error) error {
 	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
 	defer cancel()
-	r, err := s.client.Get(ctx, string(key), options...)
-	if err != nil {
-		return 0, target.ReadError(err)
+	from, options := l.Start, []clientv3.OpOption{clientv3.WithRange(string(l.End)), clientv3.WithLimit(int64(l.Limit))}
+	if l.Prefix != nil {
+		from, options[0] = l.Prefix, clientv3.WithPrefix()
 	}
-	return len(r.Kvs), nil
+	if !l.Values {
+		options = append(options, clientv3.WithKeysOnly())
+	}
+	r, err := s.client.Get(ctx, string(from), options...)
+	if err != nil {
+		return target.ReadError(err)
+	}
+	for _, found := range r.Kvs {
+		if err := visit(found.Key, found.Value); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Watch implements experiment.WatchClient.
