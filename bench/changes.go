@@ -76,6 +76,10 @@ func (c *clusterChange) isSimultaneous(later *clusterChange) bool {
 	return together && c.kind == later.kind && c.state == later.state && !c.end.Before(later.begin)
 }
 
+func (c *clusterChange) overlapsAtSameNodes(other *clusterChange) bool {
+	return slices.Equal(c.nodes, other.nodes) && !other.end.Before(c.begin) && !other.begin.After(c.end)
+}
+
 // mergeSimultaneous returns the changes in the order of their starts, with simultaneous ones joined.
 func mergeSimultaneous(changes []clusterChange) (merged []clusterChange) {
 	slices.SortStableFunc(changes, func(a, b clusterChange) int { return a.begin.Compare(b.begin) })
@@ -112,6 +116,13 @@ func (r *Recorder) measureChanges(seen []clusterChange, stopped time.Time) (chan
 			c.end = stopped
 		}
 	}
+	for i := range seen { // a restart after a crash begins with its failover, so that both have a period before them
+		for _, f := range seen {
+			if c := &seen[i]; c.kind == kindRestart && f.kind == kindFailover && c.overlapsAtSameNodes(&f) {
+				c.begin = f.begin
+			}
+		}
+	}
 	var borders []float64
 	for _, c := range mergeSimultaneous(seen) {
 		at, duration := c.begin.Sub(r.measureStart).Seconds(), c.end.Sub(c.begin).Seconds()
@@ -128,8 +139,8 @@ func (r *Recorder) measureChanges(seen []clusterChange, stopped time.Time) (chan
 
 // measurePeriods sets the periods of c. borders has the starts and the ends of all changes.
 func (r *Recorder) measurePeriods(c *Change, borders []float64) (err error) {
-	begin, end := c.At, c.At+c.Duration
-	earliest, last := begin-maxPeriodSeconds-1, end+maxPeriodSeconds+1 // with the seconds of the change's borders
+	begin, end := c.At, c.At+max(c.Duration, time.Millisecond.Seconds()) // even a moment has its second
+	earliest, last := begin-maxPeriodSeconds-1, end+maxPeriodSeconds+1   // with the seconds of the change's borders
 	for _, border := range borders {
 		if border < begin {
 			earliest = max(earliest, border)

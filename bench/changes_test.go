@@ -3,6 +3,7 @@ package bench
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -165,4 +166,50 @@ func TestRunSaysOnceThatItMayNotReadOperations(t *testing.T) {
 	require.Empty(t, r.Changes)
 	require.Len(t, r.Notes, 1)
 	require.Contains(t, r.Notes[0], "may not read operations")
+}
+
+func TestOperationThatWaitsHidesNoLaterOne(t *testing.T) {
+	for _, waiting := range []scriptedOperation{
+		{"join", "n4", -30, 99}, {"join", "n4", 2.5, 99}, {"join", "n4", 2.5, 11},
+	} {
+		r := (&scriptedCluster{script: []scriptedOperation{waiting, {"join", "n5", 4.4, 5.5}}}).run(t, 12)
+		require.Len(t, r.Changes, 2)
+		require.Equal(t, "join of n5, 1.1 s", r.Changes[1].String())
+		require.NotNil(t, r.Changes[1].Before)
+		require.NotNil(t, r.Changes[1].After)
+	}
+}
+
+func TestRunReportsTheChangesOfMembers(t *testing.T) {
+	// Each history has the states of a member from 0, 3, 6 and 9 s on.
+	up, down := memberState{incarnation: 1}, memberState{incarnation: 1, down: true}
+	stopping, restarted := memberState{incarnation: 1, stopping: true}, memberState{incarnation: 2}
+	for _, test := range []struct {
+		history [4]memberState
+		want    []string
+	}{
+		{[4]memberState{up, up, {}, up}, nil}, // a new leader does not know the start at first
+		{[4]memberState{down, down, down, down}, nil},
+		{[4]memberState{up, down, down, down}, []string{"failure 3"}},
+		{[4]memberState{up, down, up, up}, []string{"failure 3", "return 6"}},
+		{[4]memberState{up, stopping, down, down}, []string{"stop 6"}},
+		{[4]memberState{up, restarted, restarted, {incarnation: 3}}, []string{"restart 3", "restart 9"}},
+		{[4]memberState{up, stopping, {incarnation: 2, catchingUp: true}, restarted}, []string{"restart 9"}},
+		{[4]memberState{up, down, restarted, restarted}, []string{"restart 6"}},
+		{[4]memberState{up, up, {incarnation: 1, sidelined: true}, up}, []string{"sideline 6"}},
+	} {
+		c := &scriptedCluster{membersAt: func(now float64) []memberState {
+			m := test.history[min(3, int(now/3))]
+			m.role, m.id, m.silence = roleNode, "n3", 100*time.Millisecond
+			return []memberState{m}
+		}}
+		var got []string
+		for _, change := range c.run(t, 12).Changes {
+			require.Equal(t, []string{"n3"}, change.Nodes)
+			require.Equal(t, stateDone, change.State)
+			require.NotNil(t, change.During)
+			got = append(got, fmt.Sprint(change.Kind, " ", int(change.At+change.Duration)))
+		}
+		require.Equal(t, test.want, got)
+	}
 }

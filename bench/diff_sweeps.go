@@ -58,7 +58,8 @@ func DiffSweeps(a, b []*SweepResult, bound float64) (all []Difference, notes []s
 	heldNothing := func(r *SweepResult) bool { return r.boundsAt(limit).held == 0 }
 	before, gapBefore := capacityStats(a, limit)
 	after, gapAfter := capacityStats(b, limit)
-	d := Difference{Figure: CapacityFigure, HigherIsBetter: true, A: math.Exp(before.mean), RunsA: len(a), RunsB: len(b)}
+	d := Difference{Figure: CapacityFigure, HigherIsBetter: true, RunsA: len(a), RunsB: len(b)}
+	d.A = math.Exp(before.mean)
 	if slices.ContainsFunc(slices.Concat(a, b), heldNothing) {
 		// Even the first rates bound the capacity, so they can prove a regression.
 		d.Regression = !slices.ContainsFunc(b, func(r *SweepResult) bool {
@@ -75,8 +76,8 @@ func DiffSweeps(a, b []*SweepResult, bound float64) (all []Difference, notes []s
 	half, known := confidenceMargin(before, after, maxFalseAlarmRate)
 	if !known {
 		half = normalCriticalValue * math.Sqrt2 * priorLogStdDev
-		notes = append(notes, fmt.Sprintf("each side ran once, so the interval assumes that equal sweeps vary by %.0f%%: "+
-			"measure that with --sweep --repeat 3", 100*priorLogStdDev))
+		notes = append(notes, fmt.Sprintf("each side ran once, so the interval assumes that equal sweeps "+
+			"vary by %.0f%%: measure that with --sweep --repeat 3", 100*priorLogStdDev))
 	}
 	d.Low = new(d.Ratio * math.Exp(-min(half+gapBefore, maxLogMargin)))
 	d.High = new(d.Ratio * math.Exp(min(half+gapAfter, maxLogMargin)))
@@ -113,8 +114,8 @@ func checkComparableSweeps(sweeps []*SweepResult) (limit float64, notes []string
 	}
 	notes, err = checkComparable(runs)
 	if slices.ContainsFunc(sweeps, func(r *SweepResult) bool { return r.LimitP99 != limit }) {
-		notes = append(notes, fmt.Sprintf("the sweeps allowed different latencies, so all count only the rates with a p99 "+
-			"of at most %s: give them the same --p99-limit", formatMicros(limit)))
+		notes = append(notes, fmt.Sprintf("the sweeps allowed different latencies, so all count only the rates "+
+			"with a p99 of at most %s: give them the same --p99-limit", formatMicros(limit)))
 	}
 	return limit, notes, err
 }

@@ -82,7 +82,7 @@ func (l *memberLog) observe(m memberState, now time.Time) {
 	case m.down && !l.down && l.absence >= 0: // a stop lasts until the cluster continues without the member
 		l.changes[l.absence].end = now
 	case m.sidelined && !l.sidelined:
-		l.add(kindSideline, stateDone, now, now)
+		l.add(kindSideline, stateDone, l.lastSeenAt, now)
 	}
 	if !isAway {
 		l.lastSeenAt = now.Add(-m.silence)
@@ -114,16 +114,15 @@ func (l *memberLog) add(kind, state string, begin, end time.Time) {
 		l.absence = -1
 		return
 	}
-	l.changes = append(l.changes, clusterChange{kind: kind, state: state, nodes: []string{l.id}, begin: begin, end: end})
+	c := clusterChange{kind: kind, state: state, nodes: []string{l.id}, begin: begin, end: end}
+	l.changes = append(l.changes, c)
 }
 
 // memberChanges returns the changes of all members, without the failures that a failover describes.
 func (l *changeLog) memberChanges() (changes []clusterChange) {
 	for _, name := range slices.Sorted(maps.Keys(l.members)) {
 		for _, c := range l.members[name].changes {
-			describes := func(f clusterChange) bool {
-				return slices.Equal(f.nodes, c.nodes) && !f.end.Before(c.begin) && !f.begin.After(c.end)
-			}
+			describes := func(f clusterChange) bool { return c.overlapsAtSameNodes(&f) }
 			if c.kind != kindFailure || !slices.ContainsFunc(l.failovers, describes) {
 				changes = append(changes, c)
 			}
@@ -162,8 +161,9 @@ func (t *REST) members(ctx context.Context) (all []memberState, err error) {
 	err = t.getJSON(ctx, "/v1/cluster/members", "", &members)
 	for _, n := range members.Nodes {
 		all = append(all, memberState{
-			role: roleNode, id: n.Node, incarnation: n.Boot, silence: time.Duration(n.Report.MillisAgo) * time.Millisecond,
-			down: n.Report.Down || n.State == "down", stopping: n.Report.Leaving, sidelined: n.Sidelined,
+			role: roleNode, id: n.Node, incarnation: n.Boot,
+			silence: time.Duration(n.Report.MillisAgo) * time.Millisecond,
+			down:    n.Report.Down || n.State == "down", stopping: n.Report.Leaving, sidelined: n.Sidelined,
 			catchingUp: n.Report.Joining > n.Report.Sidelined,
 		})
 	}

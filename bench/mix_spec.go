@@ -75,7 +75,8 @@ func parseWorkload(text string) (namedWorkload, []opShare, error) {
 			reads /= 100
 		}
 		if inRange := reads >= 0 && reads <= 1; err != nil || !inRange {
-			return w, nil, fmt.Errorf("the share of reads is %q: write one from 0%% to 100%%, such as 80%% or 0.8", share)
+			return w, nil, fmt.Errorf("the share of reads is %q: write one from 0%% to 100%%, such as 80%% or 0.8",
+				share)
 		}
 		w.name, w.mix = w.mix, fmt.Sprintf("get=%g,put=%g", reads, 1-reads)
 	}

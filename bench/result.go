@@ -142,7 +142,8 @@ func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Resu
 		if of.Service, err = total.serviceTime[k].summarizeWithHDR(); err != nil {
 			return nil, err
 		}
-		of.Errors, of.Misses, of.Conflicts = errorCountsByName(total.errorsByKind[k]), total.misses[k], total.conflicts[k]
+		of.Errors = errorCountsByName(total.errorsByKind[k])
+		of.Misses, of.Conflicts = total.misses[k], total.conflicts[k]
 		of.PerSecond = res.RateOf(of)
 		if of.Latency.Count > 0 || len(of.Errors) > 0 {
 			res.Kinds[k.String()] = of

@@ -39,7 +39,8 @@ func ParseStages(text string) (stages Stages, err error) {
 		d, err := parse.Duration(duration)
 		s := Stage{Duration: d, From: parseRate(from), To: parseRate(to)}
 		if err != nil || d <= 0 || d > maxStageDuration || math.IsNaN(s.From+s.To) {
-			return nil, fmt.Errorf("the stage %q: write DURATION:RATE, such as 30s:1000, or a ramp such as 30s:0-1000", item)
+			return nil, fmt.Errorf("the stage %q: write DURATION:RATE, such as 30s:1000, or a ramp such as 30s:0-1000",
+				item)
 		}
 		stages = append(stages, s)
 	}
@@ -124,8 +125,9 @@ func newStageSchedule(stages Stages, p *runPeriod) *stageSchedule {
 	}
 	s, at, slots := &stageSchedule{start: p.warmUpStart}, p.warmUpStart, 0.0
 	for _, stage := range stages {
-		s.stages = append(s.stages, &scheduledStage{Stage: stage, begin: at, end: at.Add(stage.Duration), firstSlot: slots})
-		at, slots = at.Add(stage.Duration), slots+stage.slots()
+		end := at.Add(stage.Duration)
+		s.stages = append(s.stages, &scheduledStage{Stage: stage, begin: at, end: end, firstSlot: slots})
+		at, slots = end, slots+stage.slots()
 	}
 	return s
 }

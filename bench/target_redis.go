@@ -75,7 +75,8 @@ func (t *redisTarget) Put(ctx context.Context, key, value []byte) (uint64, error
 }
 
 func (t *redisTarget) putWithTTL(ctx context.Context, key, value []byte, ttl time.Duration) (uint64, error) {
-	_, err := t.do(ctx, true, nil, []byte("SET"), key, value, []byte("PX"), strconv.AppendInt(nil, ttl.Milliseconds(), 10))
+	millis := strconv.AppendInt(nil, ttl.Milliseconds(), 10)
+	_, err := t.do(ctx, true, nil, []byte("SET"), key, value, []byte("PX"), millis)
 	return 0, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
@@ -75,4 +76,28 @@ func TestKeysHaveOneLength(t *testing.T) {
 	keys := bench.Keys{Prefix: "user", Count: 1e12}
 	assert.Equal(t, "user000000000042", string(keys.Append(nil, 42)))
 	assert.Equal(t, "user"+strings.Repeat("9", 12), string(keys.Append(nil, 1e12-1)))
+}
+
+func TestValuesCompressOnlyAsAsked(t *testing.T) {
+	encoder, err := zstd.NewWriter(nil, zstd.WithWindowSize(8<<20))
+	require.NoError(t, err)
+	defer encoder.Close()
+	for _, size := range []int{128, 1 << 10, 256 << 10} {
+		for _, compressible := range []float64{0, 0.5} {
+			c := mixConfig("put")
+			c.Sizes = bench.FixedSize(size)
+			c.Sizes.Compressible = compressible
+			mix, err := bench.NewMix(c)
+			require.NoError(t, err)
+			var all []byte
+			for source := mix.Source(0); len(all) < 2<<20; {
+				var op bench.Operation
+				source.Next(&op)
+				require.NoError(t, mix.Check(op.Key, op.Value))
+				all = append(all, op.Value...)
+			}
+			share := float64(len(encoder.EncodeAll(all, nil))) / float64(len(all))
+			assert.InDelta(t, 1-compressible, share, 0.06, "%d bytes", size)
+		}
+	}
 }

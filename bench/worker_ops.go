@@ -219,7 +219,8 @@ func (w *workerState) list(ctx context.Context) error {
 	w.buffer = w.buffer[:0] // the previous key
 	err := t.List(ctx, op.Listing, func(key, value []byte) error {
 		listed++
-		if !op.Listing.contains(key) || bytes.Compare(key, w.buffer) <= 0 || listed == op.Listing.Limit+1 && listed > 1 {
+		beyondLimit := op.Listing.Limit > 0 && listed > op.Listing.Limit
+		if beyondLimit || !op.Listing.contains(key) || bytes.Compare(key, w.buffer) <= 0 {
 			return kverr.Newf(kverr.Corrupt, "the listing from %q has a key out of order or out of range", op.Key)
 		}
 		w.buffer = append(w.buffer[:0], key...)

@@ -83,7 +83,8 @@ func NewMix(c MixConfig) (*Mix, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Workload, c.Distribution, c.Hot = named.name, cmp.Or(c.Distribution, named.distribution), cmp.Or(c.Hot, DefaultHot)
+	c.Workload = named.name
+	c.Distribution, c.Hot = cmp.Or(c.Distribution, named.distribution), cmp.Or(c.Hot, DefaultHot)
 	m := &Mix{MixConfig: c, opShares: shares}
 	for i, s := range shares {
 		if s.kind.hasSeveralKeys() && c.Keys.Count < uint64(s.keys) {

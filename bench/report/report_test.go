@@ -3,6 +3,7 @@ package report
 import (
 	"encoding/xml"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"regexp"
@@ -158,4 +159,16 @@ func TestLongRunsAreThinned(t *testing.T) {
 	assert.True(t, math.IsNaN(means[0].y), "a gap of all of them stays one")
 	assert.Equal(t, []float64{4.5, 9, 19}, []float64{means[1].y, worst[1].y, worst[1].x})
 	assert.Equal(t, points[50:60], downsample(points[50:60], true), "few are left as they are")
+}
+
+func TestTimeWithinAChangeIsNotBeforeAnother(t *testing.T) {
+	period := func(from, to float64) *bench.Period { return &bench.Period{From: from, To: to} }
+	var got []string
+	for _, b := range bandsOf([]bench.Change{
+		{Kind: "join", Before: period(0, 10), During: period(10, 50), After: period(50, 60)},
+		{Kind: "failover", Before: period(11, 30), During: period(30, 33), After: period(33, 49)},
+	}) {
+		got = append(got, fmt.Sprint(b.label, " ", b.from))
+	}
+	assert.Equal(t, []string{"failover 30", "join 10", "before 0", "after 50"}, got)
 }

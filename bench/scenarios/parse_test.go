@@ -63,3 +63,13 @@ func TestParseSaysWhatIsWrong(t *testing.T) {
 	_, err := Open("/does/not/exist")
 	assert.ErrorContains(t, err, "failover")
 }
+
+func TestScenarioTakesAMix(t *testing.T) {
+	for _, mix := range []string{`"get=8,put-ttl:5s=2"`, `[get=8, "put-ttl:5s=2"]`, `{get: 8, put-ttl:5s: 2}`} {
+		s, err := Parse(strings.NewReader("name: x\nduration: 1s\nload:\n  workload: " + mix))
+		require.NoError(t, err, mix)
+		assert.Equal(t, "get=8,put-ttl:5s=2", s.Load.Workload)
+	}
+	_, err := Parse(strings.NewReader("name: x\nduration: 1s\nload: {workload: {set: 1}}"))
+	assert.ErrorContains(t, err, "unknown workload")
+}

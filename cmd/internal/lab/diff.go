@@ -15,8 +15,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-const diffHelp = `Compare runs or sweeps before and after a change, and exit with 1 on a regression. Both sides must have
-used the same settings.
+const diffHelp = `Compare runs or sweeps before and after a change, and exit with 1 on a regression. Both sides
+must have used the same settings.
 
 For each figure, the command prints the ratio of the geometric means and its confidence interval (Student's t, on the
 logarithms). A figure has regressed if it is worse by more than --bound and its interval excludes 1. The intervals have

@@ -71,7 +71,7 @@ func TestRunReportsOnlyWhatItMeasured(t *testing.T) {
 }
 
 func TestPartOfARunProvesNothing(t *testing.T) {
-	runs, err := readResults(saved("run.json"))
+	runs, _, err := readResults(saved("run.json"))
 	require.NoError(t, err)
 	runs[0].Interrupted = true
 	require.Contains(t, runs[0].Verdict(), "; interrupted after")

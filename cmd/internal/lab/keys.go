@@ -100,8 +100,8 @@ func (k *runKeys) load(ctx context.Context, s *runKeySet, mix *bench.Mix) (err e
 		s.mayHaveWritten = loaded.Keys > 0
 	case s.survey != nil && s.survey.Missing > 0:
 		fmt.Fprintf(k.textOut, "loading %s that the workload reads\n", wording.Plural(s.survey.Missing, "key"))
-		progress := newProgressPrinter(k.textOut, k.flags.quiet, fmt.Sprintf("load: %%d of %d keys\n", s.survey.Missing))
-		loaded, err = s.survey.Load(ctx, k.target, progress)
+		progress := fmt.Sprintf("load: %%d of %d keys\n", s.survey.Missing)
+		loaded, err = s.survey.Load(ctx, k.target, newProgressPrinter(k.textOut, k.flags.quiet, progress))
 	}
 	if err != nil {
 		return err

@@ -200,3 +200,21 @@ func TestThresholdsSetTheExitCode(t *testing.T) {
 		}
 	})
 }
+
+func TestContradictoryFlagsAreErrors(t *testing.T) {
+	for flags, why := range map[string]string{
+		"run --workload a --workload b":             "write one mix",
+		"run --rate 1 --rate 2":                     "--rate is given 2 times",
+		"load --keys 1 --keys 2":                    "--keys is given 2 times",
+		"audit verify --acks a --acks b":            "--acks is given 2 times",
+		"run --stages 1s:5 --duration 1s":           "leave out --duration",
+		"run --stages 1s:5 --sweep":                 "leave out --sweep",
+		"run --compressible 2":                      "--compressible",
+		"run --target redis --workload get=1,cas=1": "does not have the operation cas",
+		"run --addr a --addr b --repeat 0":          "--repeat 0", // lists may be repeated
+	} {
+		code, _, errs := kring(strings.Fields("bench " + flags)...)
+		assert.Equal(t, exit.Usage, code, flags)
+		assert.Contains(t, errs, why, flags)
+	}
+}

@@ -95,5 +95,8 @@ func TestReleasedResultIsCompared(t *testing.T) {
 	code, _, errs = kring("bench", "diff", saved("scenario.json"), saved("scenario.json"))
 	assert.Equal(t, exit.OK, code, errs)
 	code, _, errs = kring("bench", "diff", saved("sweep.json"), saved("sweep.json"))
-	assert.Equal(t, exit.Usage, code, "a sweep has no figure to compare: %s", errs)
+	assert.Equal(t, exit.OK, code, errs)
+	code, _, errs = kring("bench", "diff", saved("sweep.json"), saved("run.json"))
+	assert.Equal(t, exit.Usage, code)
+	assert.Contains(t, errs, "compare sweeps with sweeps")
 }

@@ -39,7 +39,7 @@ func refuseRepeatedFlags(cmd *cobra.Command) {
 			switch {
 			case v.count <= 1:
 			case v.name == "workload":
-				return exit.Usagef("--workload is given %d times: write one mix, such as --workload get=80,put=20", v.count)
+				return exit.Usagef("--workload is given %d times: write one mix, such as get=80,put=20", v.count)
 			default:
 				return exit.Usagef("--%s is given %d times: give it once", v.name, v.count)
 			}

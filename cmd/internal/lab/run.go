@@ -65,7 +65,8 @@ throughput misses its target, and then bisects the last interval. If the load ge
 a lower bound. --sweep-beyond 3 continues up to three times the knee, and --html plots throughput against offered load.
 
 Several gateways: a gateway in --addr that announces its stop gets no requests until it is ready again, so a
-rolling restart needs no proxy. Each IP address of a name counts as a gateway. A request that may have arrived is never repeated.
+rolling restart needs no proxy. Each IP address of a name counts as a gateway. A request that may have
+arrived is never repeated.
 
 Zones: name one gateway of each zone in --addr. Requests use them in turn, and the summary has each zone's share of near reads.
 
@@ -190,7 +191,7 @@ func (f *runFlags) parseStages(cmd *cobra.Command) (bench.Stages, error) {
 		case config.Overrides(flags, other, "stages"):
 			return nil, nil
 		case flags.Changed(other) && !config.Overrides(flags, "stages", other):
-			return nil, exit.Usagef("--stages and --%s: give one of them; the stages set the rate and the duration", other)
+			return nil, exit.Usagef("--stages sets the rates and the duration: leave out --%s", other)
 		}
 	}
 	stages, err := bench.ParseStages(f.stages)
