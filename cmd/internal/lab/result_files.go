@@ -30,7 +30,7 @@ func readDocuments(path string) (all []json.RawMessage, err error) {
 		case errors.Is(err, io.EOF):
 			return all, nil
 		case err != nil:
-			return nil, exit.Usagef("%s is no result of kring bench: %v", path, err)
+			return nil, exit.Usagef("%s is no result of kring bench run or scenario: %v", path, err)
 		}
 		all = append(all, document)
 	}

@@ -176,7 +176,7 @@ func (f *runFlags) newWorkload() (*bench.Mix, error) {
 		}
 	}
 	if f.load && !mix.Loadable() {
-		return nil, errors.New("--load writes no counters or expiring values: leave it out, the run creates them")
+		return nil, errors.New("--load writes values that are no numbers and do not expire: leave it out")
 	}
 	return mix, nil
 }
