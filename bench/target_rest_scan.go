@@ -69,7 +69,7 @@ var pageDecoders = sync.Pool{New: func() any { return new(pageDecoder) }}
 // visitPage calls visit for each key of a page, and returns the cursor of the next one. The bytes of a key are valid
 // only during the call.
 func visitPage(body []byte, visit func(storedKey) error) (next string, err error) {
-	d := pageDecoders.Get().(*pageDecoder) //nolint:errcheck,forcetypeassert // the pool has no other type
+	d := pageDecoders.Get().(*pageDecoder)
 	defer pageDecoders.Put(d)
 	d.Reset(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true))
 	readKey := func() error {

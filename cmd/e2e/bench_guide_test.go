@@ -19,14 +19,15 @@ import (
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
-// TestMeasuringGuide runs the commands of docs/measuring.md from the mix to the gain. Only the rates, the durations
-// and the number of keys differ, so that a busy machine passes too.
+// TestMeasuringGuide runs the commands of docs/measuring.md from the mix to the gain. Only the rates, the durations,
+// the number of keys and the directory differ, so that a busy machine passes too.
 func TestMeasuringGuide(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	kring, err := binary()
 	require.NoError(t, err)
-	d, dir := startDev(t, "--partitions", "8"), t.TempDir()
+	data, dir := t.TempDir(), t.TempDir()
+	d := startDev(t, "--partitions", "8", "--data", data)
 	var script string
 	for _, block := range blocks(t, "docs/measuring.md", "console") {
 		for line := range strings.Lines(block) {
@@ -37,7 +38,7 @@ func TestMeasuringGuide(t *testing.T) {
 	}
 	for _, change := range [][2]string{
 		{"--keys 10000", "--keys 50"}, {"--rate 1000 --duration 10s", "--rate 20 --duration 500ms"},
-		{"30s:0-1000,2m:1000,10s:5000", "200ms:0-50,200ms:50,100ms:100"},
+		{"30s:0-1000,2m:1000,10s:5000", "200ms:0-50,200ms:50,100ms:100"}, {"dev add", "dev add --data " + data},
 		// The first step has one operation, and the second is far beyond any cluster's capacity.
 		{"--duration 5s --p99-limit 50ms --repeat 3", "--duration 1s --p99-limit 1m --rate 0.5 " +
 			"--sweep-growth 1e7 --sweep-refine 0 --outstanding 2 --max-lag 1s"},

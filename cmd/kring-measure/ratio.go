@@ -48,7 +48,6 @@ func newRatio() *cobra.Command {
 			if err != nil {
 				return exit.Usagef("--b: %w", err)
 			}
-			// Other servers' values carry no checksum, so size 0 leaves them unchecked.
 			if config.Workload, err = bench.NewMix(bench.MixConfig{Workload: "get", Keys: keys, Seed: 1}); err != nil {
 				return exit.With(exit.Usage, err)
 			}
