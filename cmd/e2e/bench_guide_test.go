@@ -40,7 +40,7 @@ func TestMeasuringGuide(t *testing.T) {
 		{"--keys 10000", "--keys 50"}, {"--rate 1000 --duration 10s", "--rate 20 --duration 500ms"},
 		{"30s:0-1000,2m:1000,10s:5000", "200ms:0-50,200ms:50,100ms:100"}, {"dev add", "dev add --data " + data},
 		// The first step has one operation, and the second is far beyond any cluster's capacity.
-		{"--duration 5s --p99-limit 50ms --repeat 3", "--duration 1s --p99-limit 1m --rate 0.5 " +
+		{"--duration 5s --p99-limit 200ms --repeat 3", "--duration 1s --p99-limit 1m --rate 0.5 " +
 			"--sweep-growth 1e7 --sweep-refine 0 --outstanding 2 --max-lag 1s"},
 	} {
 		require.Contains(t, script, change[0])
