@@ -3,7 +3,7 @@
 log-format: json
 join: [10.0.0.1:7102, 10.0.0.2:7102, 10.0.0.3:7102] # gossip addresses of the coordinators
 
-# For commands such as `kring backup` and `kring restore`, with --config, and for kring-backup.timer or kring-backup-stream:
+# For commands such as `kring backup` and `kring restore`, with --config, and for the units kring-backup*:
 addr: [https://10.0.0.1:8443, https://10.0.0.2:8443]
 ca: /etc/kring/ca.pem
 backup-target: /var/lib/kring-backup # mount another machine's disk here, or write s3://BUCKET/PREFIX

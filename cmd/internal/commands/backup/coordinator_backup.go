@@ -41,18 +41,24 @@ func newCoordinatorBackup() *cobra.Command {
 		options   target.Options
 		public    publicKeyFlag
 		newTarget bool
+		folder    string
 	)
 	cmd := &cobra.Command{
 		Use: "backup TARGET", Short: "Back up the coordinators' state", Long: backupHelp,
 		Example: "  kring coordinator backup /backup/kring-$(date +%F)\n  kring coordinator backup s3://backups/kring\n" +
-			"  kubectl exec kring-coordinator-0 -- /kring coordinator backup - > backup", Args: cli.RangeArgs(1, 1, "TARGET"),
+			"  kubectl exec kring-coordinator-0 -- /kring coordinator backup - > backup",
+		Args: cli.RangeArgs(0, 1, "TARGET"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			location, err := chooseStateLocation(args, folder)
+			if err != nil {
+				return err
+			}
 			keys, err := public.read(cmd)
 			if err != nil {
 				return err
 			}
 			options.Timeout = flags.Timeout
-			place, err := openStateLocation(args[0], options)
+			place, err := openStateLocation(location, options)
 			if err != nil {
 				return err
 			}
@@ -77,7 +83,20 @@ func newCoordinatorBackup() *cobra.Command {
 	registerS3(cmd, &options)
 	public.register(cmd)
 	cmd.Flags().BoolVar(&newTarget, "new-target", false, "begin again in a TARGET whose backups have disappeared")
+	cmd.Flags().StringVar(&folder, "backup-target", "", "TARGET, for the environment and the settings file; not a file")
 	return cmd
+}
+
+// chooseStateLocation returns the argument, or else --backup-target. That setting also serves the backups of the keys,
+// so it names a directory even if none exists yet.
+func chooseStateLocation(args []string, folder string) (string, error) {
+	switch {
+	case len(args) > 0:
+		return args[0], nil
+	case folder == "":
+		return "", exit.Usagef("TARGET is missing: give a new file, a directory or s3://BUCKET/PREFIX")
+	}
+	return strings.TrimSuffix(folder, "/") + "/", nil
 }
 
 // storeBackup writes a backup to a new file, or to standard output if path is "-", and prints its description.
