@@ -297,7 +297,7 @@ platform-check:
 	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/kring
 	GOOS=windows GOARCH=amd64 $(GO) build ./ring/client
 
-# The dashboard's JavaScript agrees with openapi.json. Needs npm.
+# The dashboard's JavaScript agrees with openapi.json, and the example clients have sound types. Needs npm.
 dashboard-check:
 	.ci/dashboard/check
 
