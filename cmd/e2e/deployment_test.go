@@ -101,7 +101,9 @@ func (h *hosts) install(number int) (host string) {
 	// The ports that default to 127.0.0.1 would be the same on all hosts.
 	settings += "metrics: ''\nhttp: ''\n"
 	require.NoError(h.t, os.WriteFile(root+"/etc/kring/kring.yaml", []byte(h.adapt(settings, host)), 0o600))
-	for _, unit := range []string{"kring-coordinator", "kring-node", "kring-gateway", "kring-backup"} {
+	for _, unit := range []string{
+		"kring-coordinator", "kring-node", "kring-gateway", "kring-backup", "kring-backup-coordinators",
+	} {
 		service := h.read("../../deploy/systemd/" + unit + ".service")
 		command := regexp.MustCompile(`\nExecStart=(.*)`).FindStringSubmatch(service)
 		require.NoError(h.t, os.WriteFile(filepath.Join(root, unit), []byte(h.adapt(command[1], host)), 0o600))
@@ -150,6 +152,9 @@ func TestDeploymentGuide(t *testing.T) {
 		"--https 10.0.0.4:8443 --gossip 10.0.0.4:7302 --join 10.0.0.1:7102", ""))
 	onWorkstation("timeout 60 bash -c 'until " + h.kring +
 		" status | grep \"g4 has an identity, but\"; do sleep 0.2; done'")
+
+	h.checkBackups(all[0])
+	h.checkExampleClients(onWorkstation)
 }
 
 // TestSingleNodeRecipe starts a cluster with the flags that the FAQ gives.

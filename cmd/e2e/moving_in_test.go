@@ -21,10 +21,10 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// movingIn returns the first example of docs/moving-in.md that has a text.
+// movingIn returns the first example of docs/moving-in.md or its reference that has a text.
 func movingIn(t *testing.T, language, text string) string {
 	t.Helper()
-	all := blocks(t, "docs/moving-in.md", language)
+	all := slices.Concat(blocks(t, "docs/moving-in.md", language), blocks(t, "docs/reference/import.md", language))
 	found := slices.IndexFunc(all, func(code string) bool { return strings.Contains(code, text) })
 	require.GreaterOrEqual(t, found, 0, "no example has %q", text)
 	return all[found]

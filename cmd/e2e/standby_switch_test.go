@@ -18,7 +18,7 @@ import (
 )
 
 // TestClientsFollowASwitch checks what clients and balancers learn during a planned switch. If HAProxy is installed, they go through
-// the configuration of docs/standby.md.
+// the configuration of docs/reference/standby.md.
 func TestClientsFollowASwitch(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
@@ -107,7 +107,7 @@ func balance(t *testing.T, p *standbyPair) (base string, _ *redis.Client) {
 	config := strings.NewReplacer(
 		"eu.example.com:8080", host(p.source), "us.example.com:8080", host(p.standby), "bind :8080", "bind "+web,
 		"eu.example.com:6379", p.source.redis[0], "us.example.com:6379", p.standby.redis[0], "bind :6379", "bind "+port,
-	).Replace(blocks(t, "docs/standby.md", "haproxy")[0])
+	).Replace(blocks(t, "docs/reference/standby.md", "haproxy")[0])
 	require.NotContains(t, config, "example.com")
 	require.NotContains(t, config, "bind :")
 	require.NoError(t, os.WriteFile(file, []byte(config), 0o600))

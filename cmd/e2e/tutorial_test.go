@@ -76,7 +76,7 @@ func TestGuides(t *testing.T) {
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("the guides need python3")
 	}
-	steps := slices.Concat(stepsOf(t, "cli.md"), stepsOf(t, "guarantees.md"), stepsOf(t, "python.md"))
+	steps := slices.Concat(stepsOf(t, "cli.md"), stepsOf(t, "guarantees.md"), stepsOf(t, "rest-clients.md"))
 	require.Greater(t, len(steps), 5)
 	follow(t, steps)
 }

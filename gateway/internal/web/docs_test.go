@@ -16,7 +16,7 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-var update = flag.Bool("update", false, "rewrite the answers in docs/api.md")
+var update = flag.Bool("update", false, "rewrite the answers in the pages on REST")
 
 const (
 	docsPath    = "../../../docs/api.md"
@@ -25,10 +25,15 @@ const (
 
 var consoleBlock = regexp.MustCompile("(?s)```console\n(.*?)```")
 
-// TestDocumentedExamples runs every console block of docs/api.md in order, and compares the output. With -update it
-// writes the new output into the page. Read the difference before you commit it.
+// TestDocumentedExamples runs every console block of the REST guide and its reference in order, and compares the
+// output. With -update it writes the new output into the pages. Read the difference before you commit it.
 func TestDocumentedExamples(t *testing.T) {
-	page, err := os.ReadFile(docsPath)
+	t.Run("guide", func(t *testing.T) { runExamples(t, docsPath, 11) })
+	t.Run("reference", func(t *testing.T) { runExamples(t, "../../../docs/reference/rest.md", 2) })
+}
+
+func runExamples(t *testing.T, path string, minCommands int) {
+	page, err := os.ReadFile(path)
 	require.NoError(t, err)
 	h := start(t)
 	h.twin.version = 0
@@ -46,9 +51,9 @@ func TestDocumentedExamples(t *testing.T) {
 		out.WriteString("```")
 		return []byte(out.String())
 	})
-	require.Greater(t, commands, 10)
+	require.GreaterOrEqual(t, commands, minCommands)
 	if *update {
-		require.NoError(t, os.WriteFile(docsPath, got, 0o644))
+		require.NoError(t, os.WriteFile(path, got, 0o644))
 		return
 	}
 	require.Equal(t, string(page), string(got), "run go test ./gateway/internal/web -run Documented -update, and read the difference")
