@@ -4,7 +4,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// checkBackups checks that the guide's units have saved the tokens, both with the keys and with the coordinators' state.
+// checkBackups checks that the guide's units have saved the tokens, with the keys and with the coordinators' state.
 func (h *hosts) checkBackups(host string) {
 	run := func(script string) string { return h.run(host, h.adapt(script, host)) }
 	require.Contains(h.t, run("kring backup verify --config /etc/kring/kring.yaml"), "with tokens")
