@@ -102,7 +102,7 @@ func (h *hosts) checkExampleClients(onWorkstation func(script string) string) {
 // startLossyProxy forwards requests to a gateway, and breaks the connection instead of returning a successful response.
 // It writes trusted.pem, which verifies both the proxy and the gateways.
 func (h *hosts) startLossyProxy(gateway string) (address string, lost *atomic.Int32) {
-	t, ca := h.t, []byte(h.read(filepath.Join(h.dir, "prod/ca.pem")))
+	t, ca := h.t, []byte(h.read(filepath.Join(h.dir, "prod", "ca.pem")))
 	roots := x509.NewCertPool()
 	require.True(t, roots.AppendCertsFromPEM(ca))
 	target, err := url.Parse(gateway)
