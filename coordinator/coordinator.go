@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/internal/consensus"
 	"github.com/kringdb/kring/coordinator/internal/history"
+	"github.com/kringdb/kring/coordinator/internal/impact"
 	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/coordinator/internal/slow"
 	"github.com/kringdb/kring/internal/clusterlevel"
@@ -40,6 +41,7 @@ type Coordinator struct {
 	handovers         *plan.Handovers
 	moves             *plan.Moves
 	planner           plan.Planner
+	impact            impact.Recorder
 	slowDetector      slow.Detector
 	copySizes         copySizes
 	changeBatcher     changeBatcher

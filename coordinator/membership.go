@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/internal/removal"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -86,6 +87,7 @@ func (c *Coordinator) handleHeartbeat(_ context.Context, req *kringv1.HeartbeatR
 		return nil, err
 	}
 	c.moves.Heard(req, now)
+	c.impact.Observe(plan.ClientReport(req), now)
 	c.slowDetector.RecordHeartbeat(req, now)
 	resp := &kringv1.HeartbeatResponse{
 		TableVersion: t.Version, LeaderId: c.cfg.ID, LeaderAddress: c.cfg.AdvertiseAddress, ClusterId: t.Settings.ClusterID,

@@ -151,7 +151,7 @@ func (c *Coordinator) listOperations(_ context.Context, req *kringv1.ListOperati
 	l := c.remainingWork(time.Now())
 	resp := &kringv1.ListOperationsResponse{Operations: make([]*kringv1.OperationProgress, 0, len(all))}
 	for _, op := range slices.Backward(all) {
-		resp.Operations = append(resp.Operations, l.Progress(op))
+		resp.Operations = append(resp.Operations, l.Progress(c.impact.WithFigures(op)))
 	}
 	return resp, nil
 }
@@ -210,5 +210,8 @@ func (c *Coordinator) getRebalanceStatus(context.Context, *kringv1.GetRebalanceR
 	}
 	resp.EtaMillis = l.MillisLeft()
 	resp.Nodes = l.Balance()
+	if resp.GetMovesLeft() > 0 {
+		resp.AwaitedNodes = l.AwaitedNodes()
+	}
 	return resp, nil
 }

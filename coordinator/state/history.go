@@ -13,7 +13,8 @@ import (
 func (s *State) appendToDecisionHistory(index uint64, cmd *kringv1.CoordinatorCommand) {
 	switch cmd.GetCommand().(type) {
 	case *kringv1.CoordinatorCommand_NoteBackup, *kringv1.CoordinatorCommand_NoteStandby,
-		*kringv1.CoordinatorCommand_NoteEvents, *kringv1.CoordinatorCommand_SetWeights:
+		*kringv1.CoordinatorCommand_NoteEvents, *kringv1.CoordinatorCommand_SetWeights,
+		*kringv1.CoordinatorCommand_RecordImpact:
 		return
 	case *kringv1.CoordinatorCommand_Adopt: // it replaces all earlier decisions, also those that the backup lacks
 		s.Decisions = nil

@@ -122,6 +122,8 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 		r.Err = s.changeFence(index, now, c.ChangeFence)
 	case *kringv1.CoordinatorCommand_NoteStandby:
 		s.updateStandbyNote(index, now, c.NoteStandby)
+	case *kringv1.CoordinatorCommand_RecordImpact:
+		s.Operations.recordImpact(c.RecordImpact)
 	case *kringv1.CoordinatorCommand_NoteEvents:
 		s.recordEvents(c.NoteEvents)
 	case *kringv1.CoordinatorCommand_ChangeCoordinator:

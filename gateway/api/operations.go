@@ -47,15 +47,33 @@ type Operation struct {
 	Started time.Time  `json:"started,omitzero"`
 	Ended   *time.Time `json:"ended,omitempty"`
 
-	CopiesTotal int       `json:"copies_total"`
-	BytesTotal  uint64    `json:"bytes_total"`
-	Progress    *Progress `json:"progress,omitempty"` // set in answers to GET, until the operation ends
-	Moved       *Work     `json:"moved,omitempty"`    // the copies that have arrived for it
-	Minimum     *Work     `json:"minimum,omitempty"`  // the least that it had to move; set once it is done
+	CopiesTotal int           `json:"copies_total"`
+	BytesTotal  uint64        `json:"bytes_total"`
+	Progress    *Progress     `json:"progress,omitempty"` // set in answers to GET, until the operation ends
+	Moved       *Work         `json:"moved,omitempty"`    // the copies that have arrived for it
+	Minimum     *Work         `json:"minimum,omitempty"`  // the least that it had to move; set once it is done
+	Clients     *ClientImpact `json:"clients,omitempty"`  // set in answers to GET, if anything was measured
 
 	// Nodes that join together are one change. Each has an operation of its own, with its part of the figures.
 	Together *Together `json:"together,omitempty"` // only the oldest of these operations in a list has it
 	PartOf   uint64    `json:"part_of,omitempty"`  // ID of the oldest one, or of the replacement for which the node joins
+}
+
+// ClientImpact is what clients saw around an operation. A period is nil if it was not measured, or has not begun.
+type ClientImpact struct {
+	Before *ClientPeriod `json:"before,omitempty"`
+	During *ClientPeriod `json:"during,omitempty"`
+	After  *ClientPeriod `json:"after,omitempty"`
+}
+
+// ClientPeriod sums up the requests of all clients in a period, counted as in Clients.
+type ClientPeriod struct {
+	RequestsPerSecond float64 `json:"requests_per_second"`
+	P99Micros         uint64  `json:"p99_us,omitempty"` // 0: no request had a latency
+	Failed            uint64  `json:"failed"`
+	MeasuredMillis    uint64  `json:"measured_ms"`
+	// Partial says that some of the period was not measured, so more requests may have failed.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // Together is the sum of joins that run at the same time. Its other fields are those of Operation.
@@ -248,6 +266,7 @@ type Rebalance struct {
 	GuardMicros    uint64     `json:"guard_p99_us,omitempty"` // transfers slow down above it; absent: off or unknown
 	GuardShare     float64    `json:"guard_share"`
 	LimitedBy      string     `json:"limited_by,omitempty"` // what limits the moves now, as a phrase; empty: nothing moves, or the leader does not tell
+	WaitsFor       []string   `json:"waits_for,omitempty"`  // failed nodes without which no move can run
 	Clients        Clients    `json:"clients"`
 	Transfers      []Transfer `json:"transfers"`
 	Nodes          []Balance  `json:"nodes"`

@@ -36,4 +36,5 @@ const (
 const (
 	ClosedRanges = 16 // the fence closes the keys that a restore or a standby's first load has yet to complete
 	UsedTargets  = 16 // coordinators remember the targets of backups
+	ClientImpact = 16 // operations keep what clients saw before, during and after them
 )

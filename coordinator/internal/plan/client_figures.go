@@ -34,16 +34,22 @@ type rateBucket struct {
 	requests, failed float64
 }
 
+// ClientReport returns the requests of clients that a heartbeat reports, or nil. A node's own latencies are not among
+// them, because gateways and Go clients have counted those requests.
+func ClientReport(heartbeat *kringv1.HeartbeatRequest) *kringv1.LatencyCounts {
+	if heartbeat.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY {
+		return heartbeat.GetLatency()
+	}
+	return heartbeat.GetClientCalls()
+}
+
 // add takes the report of a heartbeat.
 func (f *clientFigures) add(req *kringv1.HeartbeatRequest, now time.Time) {
 	if f.completeSince.IsZero() {
 		f.latency.reset(now)
 		f.completeSince = now.Add(leaderSearchDuration)
 	}
-	report := req.GetClientCalls()
-	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY {
-		report = req.GetLatency()
-	}
+	report := ClientReport(req)
 	requests := report.GetUntimed()
 	for _, count := range report.GetCounts() {
 		requests += count

@@ -85,7 +85,7 @@ func (m *Plan) Remaining(in *Input) *Remaining {
 	return &Remaining{
 		Table: in.Table, Moves: m.List(in), nodeTargets: m.nodeTargets, nodesToReplace: in.Out, planIsCurrent: true, hasStepsLeft: !m.isComplete(), planVersion: m.tableVersion,
 		Bytes: in.Bytes, View: in.View, skipReasons: m.skipsByPartition(), receiveBlockers: m.receiveBlockers(),
-		deferredMoves: m.deferredMoves(in), laterMoves: m.forecast(in),
+		deferredMoves: m.deferredMoves(in), forecast: m.forecastLaterPlans(in),
 	}
 }
 
@@ -106,15 +106,21 @@ func (in *Input) allowsLookahead() bool {
 	return len(in.Table.Partitions)*len(in.Table.Members) <= 1<<20
 }
 
-// forecast returns a function that lists the moves of the plans after m. These assume that unreachable nodes return,
+// forecast describes the plans after the present one.
+type forecast struct {
+	moves   []Move
+	balance []nodeBalance // after the last of them; nil: not known
+}
+
+// forecastLaterPlans returns a function that follows the plans after m. These assume that unreachable nodes return,
 // unless they are out. The function plans at its first call, and does not need m.
-func (m *Plan) forecast(in *Input) func() []Move {
+func (m *Plan) forecastLaterPlans(in *Input) func() forecast {
 	deferred := m.deferredMoves(in)
 	if !in.allowsLookahead() {
-		return func() []Move { return deferred }
+		return func() forecast { return forecast{moves: deferred} }
 	}
 	next := m.inputAtTargets(in, m.List(in))
-	return sync.OnceValue(func() []Move {
+	return sync.OnceValue(func() forecast {
 		for id, c := range next.View {
 			member := next.Table.Member(id)
 			mayReturn := member != nil && member.State != ring.MemberDraining && !next.Out[id]
@@ -125,9 +131,10 @@ func (m *Plan) forecast(in *Input) func() []Move {
 		}
 		outcome, err := ToEnd(next)
 		if err != nil {
-			return deferred // the leader's next plan fails too, and reports the error
+			return forecast{moves: deferred} // the leader's next plan fails too, and reports the error
 		}
-		return slices.DeleteFunc(outcome.Moves, func(m Move) bool { return m.To.IsZero() })
+		moves := slices.DeleteFunc(outcome.Moves, func(m Move) bool { return m.To.IsZero() })
+		return forecast{moves: moves, balance: outcome.After}
 	})
 }
 

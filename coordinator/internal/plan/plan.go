@@ -85,10 +85,10 @@ type Plan struct {
 	targets          []partitionTarget
 	diffs            []partitionDiff // indexed by partition
 	intents          state.Intents
-	inputsHash       uint64        // see hashInputs
-	heldPartitions   int           // see ring.Target.Held
-	laterMoves       func() []Move // see forecast; only Planner sets it
-	membersChanged   bool          // the members have changed since the targets were computed
+	inputsHash       uint64          // see hashInputs
+	heldPartitions   int             // see ring.Target.Held
+	forecast         func() forecast // see forecastLaterPlans; only Planner sets it
+	membersChanged   bool            // the members have changed since the targets were computed
 }
 
 // Counts counts copies, except for droppingPartitions and Ill, which count partitions.

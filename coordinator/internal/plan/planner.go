@@ -78,7 +78,7 @@ func (p *Planner) Tell(l *Remaining) {
 		l.Moves, l.nodeTargets, l.Bytes, l.View = p.plan.List(p.input), p.plan.nodeTargets, p.input.Bytes, p.input.View
 		l.planIsCurrent = p.input.Table == l.Table && p.plan.staleness == targetsFresh
 		l.planVersion, l.nodesToReplace, l.hasStepsLeft = p.plan.tableVersion, p.input.Out, !p.plan.isComplete()
-		l.deferredMoves, l.laterMoves = p.plan.deferredMoves(p.input), p.plan.laterMoves
+		l.deferredMoves, l.forecast = p.plan.deferredMoves(p.input), p.plan.forecast
 		l.skipReasons, l.receiveBlockers = p.plan.skipsByPartition(), p.plan.receiveBlockers()
 	}
 }
@@ -109,7 +109,7 @@ func (p *Planner) Refresh(in *Input, clock func() time.Time) (took time.Duration
 	if err != nil {
 		return 0, err
 	}
-	p.input, p.plan, plan.laterMoves = in, plan, plan.forecast(in)
+	p.input, p.plan, plan.forecast = in, plan, plan.forecastLaterPlans(in)
 	return p.computeDuration, nil
 }
 

@@ -19,9 +19,9 @@ type Remaining struct {
 	Table           *ring.Table
 	Control         state.Control
 	Moves           []Move
-	deferredMoves   []Move         // see Plan.deferredMoves
-	laterMoves      func() []Move  // see Plan.forecast; nil: there is no plan
-	peaks           *progressPeaks // nil: this is no report of the leader
+	deferredMoves   []Move          // see Plan.deferredMoves
+	forecast        func() forecast // see Plan.forecastLaterPlans; nil: there is no plan
+	peaks           *progressPeaks  // nil: this is no report of the leader
 	nodeTargets     []ring.NodeTarget
 	skipReasons     map[ring.PartitionID]skipReasons
 	receiveBlockers map[ring.NodeID]waitReason
@@ -50,10 +50,10 @@ type Share struct {
 
 // LaterMoves returns the moves that the plans after the present one are expected to have.
 func (l *Remaining) LaterMoves() []Move {
-	if l.laterMoves == nil {
+	if l.forecast == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(l.laterMoves()), func(m Move) bool {
+	return slices.DeleteFunc(slices.Clone(l.forecast().moves), func(m Move) bool {
 		return l.Table.Partitions[m.Partition].IsInSync(m.To)
 	})
 }
@@ -324,11 +324,19 @@ func (l *Remaining) isAnyJoinProgressing(op *kringv1.Operation) bool {
 	})
 }
 
-// Balance returns the copies and primaries of every node, now and after the current plan.
+// Balance returns the copies and primaries of every node, now and after all plans. One plan alone gives a joiner no
+// primaries, because it chooses them among the copies that exist.
 func (l *Remaining) Balance() []*kringv1.NodeBalance {
 	targets := map[ring.NodeID]ring.NodeTarget{}
 	for _, t := range l.nodeTargets {
 		targets[t.Node] = t
+	}
+	if l.forecast != nil {
+		for _, last := range l.forecast().balance {
+			t := targets[last.Node]
+			t.Copies, t.Primaries = last.Copies, last.Primaries
+			targets[last.Node] = t
+		}
 	}
 	out := make([]*kringv1.NodeBalance, 0, len(l.Table.Members))
 	for _, n := range balanceOf(l.Table, nil) {
@@ -339,6 +347,24 @@ func (l *Remaining) Balance() []*kringv1.NodeBalance {
 		})
 	}
 	return out
+}
+
+// AwaitedNodes returns the failed nodes for which the remaining moves wait, or none while a copy is moving. A node that
+// is out counts only if a move still leads to it.
+func (l *Remaining) AwaitedNodes() (nodes []string) {
+	for i := range l.Table.Partitions {
+		if l.isMoving(&l.Table.Partitions[i]) {
+			return nil
+		}
+	}
+	for i := range l.Table.Members {
+		id := l.Table.Members[i].Node
+		receives := func(m Move) bool { return m.To.Node == id }
+		if l.isNodeFailed(id) && (!l.nodesToReplace[id] || slices.ContainsFunc(l.Moves, receives)) {
+			nodes = append(nodes, string(id))
+		}
+	}
+	return nodes
 }
 
 // ZoneText returns a member's zone for operators.

@@ -27,12 +27,12 @@ func TestJoinKeepsItsTotalWhileItsNodeIsAway(t *testing.T) {
 	m.table.Members[2].State = ring.MemberDown
 	away := m.remaining(join)
 	planned := away.Moves
-	away.Moves, away.laterMoves = nil, func() []Move { return planned }
+	away.Moves, away.forecast = nil, func() forecast { return forecast{moves: planned} }
 	require.Equal(t, [2]uint32{80, 90}, progress(away))
 	require.Zero(t, away.Progress(join).GetEtaMillis())
 	require.Equal(t, "waits: n3 is down: start it, or remove it", away.Progress(join).GetOperation().GetMessage())
 
-	away.laterMoves = nil
+	away.forecast = nil
 	require.Equal(t, [2]uint32{50, 60}, progress(away), "a new leader tells the fair share")
 }
 

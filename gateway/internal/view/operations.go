@@ -72,6 +72,24 @@ func viewWork(a *kringv1.Amount) *api.Work {
 	return &api.Work{Copies: int(a.GetCopies()), Bytes: a.GetBytes(), DurationMillis: a.GetMillis()}
 }
 
+// viewClientImpact returns nil if no period was measured.
+func viewClientImpact(impact *kringv1.ClientImpact) *api.ClientImpact {
+	var periods [3]*api.ClientPeriod
+	for i, p := range impact.GetPeriods() {
+		if i < len(periods) && p.GetMeasuredMillis() > 0 {
+			periods[i] = &api.ClientPeriod{
+				RequestsPerSecond: 1000 * float64(p.GetRequests()) / float64(p.GetMeasuredMillis()),
+				P99Micros:         p.GetP99Micros(), Failed: p.GetFailed(),
+				MeasuredMillis: p.GetMeasuredMillis(), Partial: p.GetPartial(),
+			}
+		}
+	}
+	if periods == [3]*api.ClientPeriod{} {
+		return nil
+	}
+	return &api.ClientImpact{Before: periods[0], During: periods[1], After: periods[2]}
+}
+
 func viewSizes(b *kringv1.NodeBytes) *api.Sizes {
 	if b == nil {
 		return nil
@@ -81,6 +99,7 @@ func viewSizes(b *kringv1.NodeBytes) *api.Sizes {
 
 func Progress(p *kringv1.OperationProgress) api.Operation {
 	v := Operation(p.GetOperation())
+	v.Clients = viewClientImpact(p.GetOperation().GetClients())
 	if p.GetOperation().GetEndedUnixMillis() == 0 {
 		v.Progress = &api.Progress{CopiesLeft: int(p.GetCopiesLeft()), CopiesMoving: int(p.GetCopiesMoving()), BytesLeft: p.GetBytesLeft(), BytesPerSecond: p.GetBytesPerSecond(), EtaMillis: p.GetEtaMillis()}
 		describeProgress(&v)
@@ -95,6 +114,9 @@ func describeProgress(op *api.Operation) {
 	p.Percent, p.Label = op.Percent(), op.Label()
 	if p.Label != "running" {
 		p.EtaMillis = 0
+	}
+	if op.State == "paused" && p.CopiesMoving > 0 && op.Message == "" {
+		op.Message = "moves in progress still finish"
 	}
 }
 
@@ -153,7 +175,7 @@ func Rebalance(r *kringv1.GetRebalanceResponse) api.Rebalance {
 	v := api.Rebalance{
 		Settings: Limits(r.GetRebalance()), MovesLeft: int(r.GetMovesLeft()), BytesLeft: r.GetBytesLeft(),
 		BytesPerSecond: r.GetBytesPerSecond(), EtaMillis: r.GetEtaMillis(), GuardMicros: r.GetGuardP99Micros(),
-		GuardShare: r.GetGuardShare(), LimitedBy: r.GetLimitedBy(),
+		GuardShare: r.GetGuardShare(), LimitedBy: r.GetLimitedBy(), WaitsFor: r.GetAwaitedNodes(),
 		Nodes: viewBalance(r.GetNodes()), Transfers: make([]api.Transfer, len(r.GetTransfers())),
 		Clients: api.Clients{RequestsPerSecond: r.GetClients().GetRequestsPerSecond(), P50Micros: r.GetClients().GetP50Micros(), P99Micros: r.GetClients().GetP99Micros(),
 			ErrorsPerSecond: r.GetClients().GetErrorsPerSecond(), Unknown: r.GetClients() == nil},

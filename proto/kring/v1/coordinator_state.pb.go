@@ -67,7 +67,7 @@ func (x ChangeCoordinatorCommand_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeCoordinatorCommand_Kind.Descriptor instead.
 func (ChangeCoordinatorCommand_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18, 0}
 }
 
 // CoordinatorCommand is one entry of the coordinators' raft log. Every coordinator must apply it with the same effect,
@@ -106,6 +106,7 @@ type CoordinatorCommand struct {
 	//	*CoordinatorCommand_SetGroups
 	//	*CoordinatorCommand_ChangeFence
 	//	*CoordinatorCommand_NoteStandby
+	//	*CoordinatorCommand_RecordImpact
 	Command       isCoordinatorCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -396,6 +397,15 @@ func (x *CoordinatorCommand) GetNoteStandby() *NoteStandbyRequest {
 	return nil
 }
 
+func (x *CoordinatorCommand) GetRecordImpact() *RecordImpactCommand {
+	if x != nil {
+		if x, ok := x.Command.(*CoordinatorCommand_RecordImpact); ok {
+			return x.RecordImpact
+		}
+	}
+	return nil
+}
+
 type isCoordinatorCommand_Command interface {
 	isCoordinatorCommand_Command()
 }
@@ -504,6 +514,10 @@ type CoordinatorCommand_NoteStandby struct {
 	NoteStandby *NoteStandbyRequest `protobuf:"bytes,83,opt,name=note_standby,json=noteStandby,proto3,oneof"` // likewise
 }
 
+type CoordinatorCommand_RecordImpact struct {
+	RecordImpact *RecordImpactCommand `protobuf:"bytes,220,opt,name=record_impact,json=recordImpact,proto3,oneof"` // from cluster level 16 on
+}
+
 func (*CoordinatorCommand_Mint) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_Register) isCoordinatorCommand_Command() {}
@@ -556,6 +570,53 @@ func (*CoordinatorCommand_ChangeFence) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_NoteStandby) isCoordinatorCommand_Command() {}
 
+func (*CoordinatorCommand_RecordImpact) isCoordinatorCommand_Command() {}
+
+// RecordImpactCommand replaces Operation.clients of some operations. It ignores those that no longer exist.
+type RecordImpactCommand struct {
+	state         protoimpl.MessageState       `protogen:"open.v1"`
+	Entries       []*RecordImpactCommand_Entry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordImpactCommand) Reset() {
+	*x = RecordImpactCommand{}
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordImpactCommand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordImpactCommand) ProtoMessage() {}
+
+func (x *RecordImpactCommand) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordImpactCommand.ProtoReflect.Descriptor instead.
+func (*RecordImpactCommand) Descriptor() ([]byte, []int) {
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RecordImpactCommand) GetEntries() []*RecordImpactCommand_Entry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
 // NoteEventsCommand stores events that change nothing else. It sets their IDs and times.
 type NoteEventsCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -566,7 +627,7 @@ type NoteEventsCommand struct {
 
 func (x *NoteEventsCommand) Reset() {
 	*x = NoteEventsCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[1]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -578,7 +639,7 @@ func (x *NoteEventsCommand) String() string {
 func (*NoteEventsCommand) ProtoMessage() {}
 
 func (x *NoteEventsCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[1]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -591,7 +652,7 @@ func (x *NoteEventsCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteEventsCommand.ProtoReflect.Descriptor instead.
 func (*NoteEventsCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{1}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *NoteEventsCommand) GetEvents() []*Event {
@@ -612,7 +673,7 @@ type MintClusterCommand struct {
 
 func (x *MintClusterCommand) Reset() {
 	*x = MintClusterCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[2]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -624,7 +685,7 @@ func (x *MintClusterCommand) String() string {
 func (*MintClusterCommand) ProtoMessage() {}
 
 func (x *MintClusterCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[2]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -637,7 +698,7 @@ func (x *MintClusterCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MintClusterCommand.ProtoReflect.Descriptor instead.
 func (*MintClusterCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{2}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MintClusterCommand) GetSettings() *Settings {
@@ -666,7 +727,7 @@ type SetTokenCommand struct {
 
 func (x *SetTokenCommand) Reset() {
 	*x = SetTokenCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +739,7 @@ func (x *SetTokenCommand) String() string {
 func (*SetTokenCommand) ProtoMessage() {}
 
 func (x *SetTokenCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +752,7 @@ func (x *SetTokenCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTokenCommand.ProtoReflect.Descriptor instead.
 func (*SetTokenCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{3}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SetTokenCommand) GetName() string {
@@ -732,7 +793,7 @@ type RegisterMemberCommand struct {
 
 func (x *RegisterMemberCommand) Reset() {
 	*x = RegisterMemberCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -744,7 +805,7 @@ func (x *RegisterMemberCommand) String() string {
 func (*RegisterMemberCommand) ProtoMessage() {}
 
 func (x *RegisterMemberCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -757,7 +818,7 @@ func (x *RegisterMemberCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterMemberCommand.ProtoReflect.Descriptor instead.
 func (*RegisterMemberCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RegisterMemberCommand) GetClusterId() string {
@@ -807,7 +868,7 @@ type FormClusterCommand struct {
 
 func (x *FormClusterCommand) Reset() {
 	*x = FormClusterCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -819,7 +880,7 @@ func (x *FormClusterCommand) String() string {
 func (*FormClusterCommand) ProtoMessage() {}
 
 func (x *FormClusterCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -832,7 +893,7 @@ func (x *FormClusterCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterCommand.ProtoReflect.Descriptor instead.
 func (*FormClusterCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *FormClusterCommand) GetPartitions() []*Partition {
@@ -859,7 +920,7 @@ type SetGroupsCommand struct {
 
 func (x *SetGroupsCommand) Reset() {
 	*x = SetGroupsCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +932,7 @@ func (x *SetGroupsCommand) String() string {
 func (*SetGroupsCommand) ProtoMessage() {}
 
 func (x *SetGroupsCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +945,7 @@ func (x *SetGroupsCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupsCommand.ProtoReflect.Descriptor instead.
 func (*SetGroupsCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SetGroupsCommand) GetMembers() []*Member {
@@ -911,7 +972,7 @@ type ChangePartitionCommand struct {
 
 func (x *ChangePartitionCommand) Reset() {
 	*x = ChangePartitionCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +984,7 @@ func (x *ChangePartitionCommand) String() string {
 func (*ChangePartitionCommand) ProtoMessage() {}
 
 func (x *ChangePartitionCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +997,7 @@ func (x *ChangePartitionCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionCommand.ProtoReflect.Descriptor instead.
 func (*ChangePartitionCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ChangePartitionCommand) GetExpectedEpoch() uint64 {
@@ -1001,7 +1062,7 @@ type PartitionIntent struct {
 
 func (x *PartitionIntent) Reset() {
 	*x = PartitionIntent{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1074,7 @@ func (x *PartitionIntent) String() string {
 func (*PartitionIntent) ProtoMessage() {}
 
 func (x *PartitionIntent) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1087,7 @@ func (x *PartitionIntent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionIntent.ProtoReflect.Descriptor instead.
 func (*PartitionIntent) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PartitionIntent) GetPartition() uint32 {
@@ -1072,7 +1133,7 @@ type StoredMove struct {
 
 func (x *StoredMove) Reset() {
 	*x = StoredMove{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1145,7 @@ func (x *StoredMove) String() string {
 func (*StoredMove) ProtoMessage() {}
 
 func (x *StoredMove) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1158,7 @@ func (x *StoredMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredMove.ProtoReflect.Descriptor instead.
 func (*StoredMove) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StoredMove) GetFrom() string {
@@ -1152,7 +1213,7 @@ type ChangePartitionsCommand struct {
 
 func (x *ChangePartitionsCommand) Reset() {
 	*x = ChangePartitionsCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1225,7 @@ func (x *ChangePartitionsCommand) String() string {
 func (*ChangePartitionsCommand) ProtoMessage() {}
 
 func (x *ChangePartitionsCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1238,7 @@ func (x *ChangePartitionsCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsCommand.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ChangePartitionsCommand) GetChanges() []*ChangePartitionCommand {
@@ -1198,7 +1259,7 @@ type RecoverPartitionsCommand struct {
 
 func (x *RecoverPartitionsCommand) Reset() {
 	*x = RecoverPartitionsCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1210,7 +1271,7 @@ func (x *RecoverPartitionsCommand) String() string {
 func (*RecoverPartitionsCommand) ProtoMessage() {}
 
 func (x *RecoverPartitionsCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1223,7 +1284,7 @@ func (x *RecoverPartitionsCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsCommand.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RecoverPartitionsCommand) GetItems() []*RecoverPartitionsCommand_Item {
@@ -1243,7 +1304,7 @@ type SetMemberStatesCommand struct {
 
 func (x *SetMemberStatesCommand) Reset() {
 	*x = SetMemberStatesCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1255,7 +1316,7 @@ func (x *SetMemberStatesCommand) String() string {
 func (*SetMemberStatesCommand) ProtoMessage() {}
 
 func (x *SetMemberStatesCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1268,7 +1329,7 @@ func (x *SetMemberStatesCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberStatesCommand.ProtoReflect.Descriptor instead.
 func (*SetMemberStatesCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetMemberStatesCommand) GetChanges() []*SetMemberStatesCommand_MemberStateChange {
@@ -1290,7 +1351,7 @@ type StartOperationCommand struct {
 
 func (x *StartOperationCommand) Reset() {
 	*x = StartOperationCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1302,7 +1363,7 @@ func (x *StartOperationCommand) String() string {
 func (*StartOperationCommand) ProtoMessage() {}
 
 func (x *StartOperationCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1315,7 +1376,7 @@ func (x *StartOperationCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartOperationCommand.ProtoReflect.Descriptor instead.
 func (*StartOperationCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StartOperationCommand) GetOperation() *Operation {
@@ -1346,7 +1407,7 @@ type ChangeOperationCommand struct {
 
 func (x *ChangeOperationCommand) Reset() {
 	*x = ChangeOperationCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1358,7 +1419,7 @@ func (x *ChangeOperationCommand) String() string {
 func (*ChangeOperationCommand) ProtoMessage() {}
 
 func (x *ChangeOperationCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1371,7 +1432,7 @@ func (x *ChangeOperationCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeOperationCommand.ProtoReflect.Descriptor instead.
 func (*ChangeOperationCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeOperationCommand) GetId() uint64 {
@@ -1412,7 +1473,7 @@ type SetRebalanceCommand struct {
 
 func (x *SetRebalanceCommand) Reset() {
 	*x = SetRebalanceCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1485,7 @@ func (x *SetRebalanceCommand) String() string {
 func (*SetRebalanceCommand) ProtoMessage() {}
 
 func (x *SetRebalanceCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1498,7 @@ func (x *SetRebalanceCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalanceCommand.ProtoReflect.Descriptor instead.
 func (*SetRebalanceCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetRebalanceCommand) GetRebalance() *Rebalance {
@@ -1460,7 +1521,7 @@ type RemoveMemberCommand struct {
 
 func (x *RemoveMemberCommand) Reset() {
 	*x = RemoveMemberCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1472,7 +1533,7 @@ func (x *RemoveMemberCommand) String() string {
 func (*RemoveMemberCommand) ProtoMessage() {}
 
 func (x *RemoveMemberCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1485,7 +1546,7 @@ func (x *RemoveMemberCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberCommand.ProtoReflect.Descriptor instead.
 func (*RemoveMemberCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveMemberCommand) GetNodeId() string {
@@ -1529,7 +1590,7 @@ type ChangeCoordinatorCommand struct {
 
 func (x *ChangeCoordinatorCommand) Reset() {
 	*x = ChangeCoordinatorCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1541,7 +1602,7 @@ func (x *ChangeCoordinatorCommand) String() string {
 func (*ChangeCoordinatorCommand) ProtoMessage() {}
 
 func (x *ChangeCoordinatorCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1554,7 +1615,7 @@ func (x *ChangeCoordinatorCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCoordinatorCommand.ProtoReflect.Descriptor instead.
 func (*ChangeCoordinatorCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ChangeCoordinatorCommand) GetId() string {
@@ -1592,7 +1653,7 @@ type AdoptCommand struct {
 
 func (x *AdoptCommand) Reset() {
 	*x = AdoptCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1604,7 +1665,7 @@ func (x *AdoptCommand) String() string {
 func (*AdoptCommand) ProtoMessage() {}
 
 func (x *AdoptCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1617,7 +1678,7 @@ func (x *AdoptCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptCommand.ProtoReflect.Descriptor instead.
 func (*AdoptCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AdoptCommand) GetSettings() *Settings {
@@ -1660,7 +1721,7 @@ type RaiseLevelCommand struct {
 
 func (x *RaiseLevelCommand) Reset() {
 	*x = RaiseLevelCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1672,7 +1733,7 @@ func (x *RaiseLevelCommand) String() string {
 func (*RaiseLevelCommand) ProtoMessage() {}
 
 func (x *RaiseLevelCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1685,7 +1746,7 @@ func (x *RaiseLevelCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelCommand.ProtoReflect.Descriptor instead.
 func (*RaiseLevelCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{19}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RaiseLevelCommand) GetLevel() uint32 {
@@ -1712,7 +1773,7 @@ type AcceptMissingCommand struct {
 
 func (x *AcceptMissingCommand) Reset() {
 	*x = AcceptMissingCommand{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1724,7 +1785,7 @@ func (x *AcceptMissingCommand) String() string {
 func (*AcceptMissingCommand) ProtoMessage() {}
 
 func (x *AcceptMissingCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1737,7 +1798,7 @@ func (x *AcceptMissingCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptMissingCommand.ProtoReflect.Descriptor instead.
 func (*AcceptMissingCommand) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{20}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AcceptMissingCommand) GetNodeIds() []string {
@@ -1780,7 +1841,7 @@ type CoordinatorSnapshot struct {
 
 func (x *CoordinatorSnapshot) Reset() {
 	*x = CoordinatorSnapshot{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1853,7 @@ func (x *CoordinatorSnapshot) String() string {
 func (*CoordinatorSnapshot) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1866,7 @@ func (x *CoordinatorSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CoordinatorSnapshot) GetFormat() uint32 {
@@ -1962,6 +2023,58 @@ func (x *CoordinatorSnapshot) GetIntentInputs() uint64 {
 	return 0
 }
 
+type RecordImpactCommand_Entry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	OperationId   uint64                 `protobuf:"varint,1,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	Clients       *ClientImpact          `protobuf:"bytes,2,opt,name=clients,proto3" json:"clients,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordImpactCommand_Entry) Reset() {
+	*x = RecordImpactCommand_Entry{}
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordImpactCommand_Entry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordImpactCommand_Entry) ProtoMessage() {}
+
+func (x *RecordImpactCommand_Entry) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordImpactCommand_Entry.ProtoReflect.Descriptor instead.
+func (*RecordImpactCommand_Entry) Descriptor() ([]byte, []int) {
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{1, 0}
+}
+
+func (x *RecordImpactCommand_Entry) GetOperationId() uint64 {
+	if x != nil {
+		return x.OperationId
+	}
+	return 0
+}
+
+func (x *RecordImpactCommand_Entry) GetClients() *ClientImpact {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
 type RecoverPartitionsCommand_Item struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Partition       uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -1974,7 +2087,7 @@ type RecoverPartitionsCommand_Item struct {
 
 func (x *RecoverPartitionsCommand_Item) Reset() {
 	*x = RecoverPartitionsCommand_Item{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1986,7 +2099,7 @@ func (x *RecoverPartitionsCommand_Item) String() string {
 func (*RecoverPartitionsCommand_Item) ProtoMessage() {}
 
 func (x *RecoverPartitionsCommand_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1999,7 +2112,7 @@ func (x *RecoverPartitionsCommand_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsCommand_Item.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsCommand_Item) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{11, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{12, 0}
 }
 
 func (x *RecoverPartitionsCommand_Item) GetPartition() uint32 {
@@ -2044,7 +2157,7 @@ type SetMemberStatesCommand_MemberStateChange struct {
 
 func (x *SetMemberStatesCommand_MemberStateChange) Reset() {
 	*x = SetMemberStatesCommand_MemberStateChange{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2056,7 +2169,7 @@ func (x *SetMemberStatesCommand_MemberStateChange) String() string {
 func (*SetMemberStatesCommand_MemberStateChange) ProtoMessage() {}
 
 func (x *SetMemberStatesCommand_MemberStateChange) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2069,7 +2182,7 @@ func (x *SetMemberStatesCommand_MemberStateChange) ProtoReflect() protoreflect.M
 
 // Deprecated: Use SetMemberStatesCommand_MemberStateChange.ProtoReflect.Descriptor instead.
 func (*SetMemberStatesCommand_MemberStateChange) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{12, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{13, 0}
 }
 
 func (x *SetMemberStatesCommand_MemberStateChange) GetNodeId() string {
@@ -2126,7 +2239,7 @@ type CoordinatorSnapshot_Restored struct {
 
 func (x *CoordinatorSnapshot_Restored) Reset() {
 	*x = CoordinatorSnapshot_Restored{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2138,7 +2251,7 @@ func (x *CoordinatorSnapshot_Restored) String() string {
 func (*CoordinatorSnapshot_Restored) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2151,7 +2264,7 @@ func (x *CoordinatorSnapshot_Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_Restored.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_Restored) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21, 0}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{22, 0}
 }
 
 func (x *CoordinatorSnapshot_Restored) GetRestores() uint32 {
@@ -2179,7 +2292,7 @@ type CoordinatorSnapshot_LeavingCoordinator struct {
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) Reset() {
 	*x = CoordinatorSnapshot_LeavingCoordinator{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2304,7 @@ func (x *CoordinatorSnapshot_LeavingCoordinator) String() string {
 func (*CoordinatorSnapshot_LeavingCoordinator) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2317,7 @@ func (x *CoordinatorSnapshot_LeavingCoordinator) ProtoReflect() protoreflect.Mes
 
 // Deprecated: Use CoordinatorSnapshot_LeavingCoordinator.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_LeavingCoordinator) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21, 1}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{22, 1}
 }
 
 func (x *CoordinatorSnapshot_LeavingCoordinator) GetId() string {
@@ -2231,7 +2344,7 @@ type CoordinatorSnapshot_OperationToken struct {
 
 func (x *CoordinatorSnapshot_OperationToken) Reset() {
 	*x = CoordinatorSnapshot_OperationToken{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2243,7 +2356,7 @@ func (x *CoordinatorSnapshot_OperationToken) String() string {
 func (*CoordinatorSnapshot_OperationToken) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_OperationToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2256,7 +2369,7 @@ func (x *CoordinatorSnapshot_OperationToken) ProtoReflect() protoreflect.Message
 
 // Deprecated: Use CoordinatorSnapshot_OperationToken.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_OperationToken) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21, 2}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{22, 2}
 }
 
 func (x *CoordinatorSnapshot_OperationToken) GetOperationId() uint64 {
@@ -2285,7 +2398,7 @@ type CoordinatorSnapshot_RetiredStore struct {
 
 func (x *CoordinatorSnapshot_RetiredStore) Reset() {
 	*x = CoordinatorSnapshot_RetiredStore{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2297,7 +2410,7 @@ func (x *CoordinatorSnapshot_RetiredStore) String() string {
 func (*CoordinatorSnapshot_RetiredStore) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_RetiredStore) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2310,7 +2423,7 @@ func (x *CoordinatorSnapshot_RetiredStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_RetiredStore.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_RetiredStore) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21, 3}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{22, 3}
 }
 
 func (x *CoordinatorSnapshot_RetiredStore) GetNodeId() string {
@@ -2344,7 +2457,7 @@ type CoordinatorSnapshot_MemberSince struct {
 
 func (x *CoordinatorSnapshot_MemberSince) Reset() {
 	*x = CoordinatorSnapshot_MemberSince{}
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2356,7 +2469,7 @@ func (x *CoordinatorSnapshot_MemberSince) String() string {
 func (*CoordinatorSnapshot_MemberSince) ProtoMessage() {}
 
 func (x *CoordinatorSnapshot_MemberSince) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_state_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2369,7 +2482,7 @@ func (x *CoordinatorSnapshot_MemberSince) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorSnapshot_MemberSince.ProtoReflect.Descriptor instead.
 func (*CoordinatorSnapshot_MemberSince) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{21, 4}
+	return file_kring_v1_coordinator_state_proto_rawDescGZIP(), []int{22, 4}
 }
 
 func (x *CoordinatorSnapshot_MemberSince) GetNodeId() string {
@@ -2390,7 +2503,7 @@ var File_kring_v1_coordinator_state_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
-	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/fence.proto\x1a\x16kring/v1/history.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xd4\x0e\n" +
+	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/fence.proto\x1a\x16kring/v1/history.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\x9b\x0f\n" +
 	"\x12CoordinatorCommand\x12\x1f\n" +
 	"\vunix_millis\x18\x01 \x01(\x03R\n" +
 	"unixMillis\x12!\n" +
@@ -2425,8 +2538,14 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
 	"set_groups\x18Q \x01(\v2\x1a.kring.v1.SetGroupsCommandH\x00R\tsetGroups\x12A\n" +
 	"\fchange_fence\x18R \x01(\v2\x1c.kring.v1.ChangeFenceRequestH\x00R\vchangeFence\x12A\n" +
-	"\fnote_standby\x18S \x01(\v2\x1c.kring.v1.NoteStandbyRequestH\x00R\vnoteStandbyB\t\n" +
-	"\acommand\"<\n" +
+	"\fnote_standby\x18S \x01(\v2\x1c.kring.v1.NoteStandbyRequestH\x00R\vnoteStandby\x12E\n" +
+	"\rrecord_impact\x18\xdc\x01 \x01(\v2\x1d.kring.v1.RecordImpactCommandH\x00R\frecordImpactB\t\n" +
+	"\acommand\"\xb2\x01\n" +
+	"\x13RecordImpactCommand\x12=\n" +
+	"\aentries\x18\x01 \x03(\v2#.kring.v1.RecordImpactCommand.EntryR\aentries\x1a\\\n" +
+	"\x05Entry\x12!\n" +
+	"\foperation_id\x18\x01 \x01(\x04R\voperationId\x120\n" +
+	"\aclients\x18\x02 \x01(\v2\x16.kring.v1.ClientImpactR\aclients\"<\n" +
 	"\x11NoteEventsCommand\x12'\n" +
 	"\x06events\x18\x01 \x03(\v2\x0f.kring.v1.EventR\x06events\"\\\n" +
 	"\x12MintClusterCommand\x12.\n" +
@@ -2587,142 +2706,148 @@ func file_kring_v1_coordinator_state_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_coordinator_state_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_coordinator_state_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_kring_v1_coordinator_state_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(ChangeCoordinatorCommand_Kind)(0),               // 0: kring.v1.ChangeCoordinatorCommand.Kind
 	(*CoordinatorCommand)(nil),                       // 1: kring.v1.CoordinatorCommand
-	(*NoteEventsCommand)(nil),                        // 2: kring.v1.NoteEventsCommand
-	(*MintClusterCommand)(nil),                       // 3: kring.v1.MintClusterCommand
-	(*SetTokenCommand)(nil),                          // 4: kring.v1.SetTokenCommand
-	(*RegisterMemberCommand)(nil),                    // 5: kring.v1.RegisterMemberCommand
-	(*FormClusterCommand)(nil),                       // 6: kring.v1.FormClusterCommand
-	(*SetGroupsCommand)(nil),                         // 7: kring.v1.SetGroupsCommand
-	(*ChangePartitionCommand)(nil),                   // 8: kring.v1.ChangePartitionCommand
-	(*PartitionIntent)(nil),                          // 9: kring.v1.PartitionIntent
-	(*StoredMove)(nil),                               // 10: kring.v1.StoredMove
-	(*ChangePartitionsCommand)(nil),                  // 11: kring.v1.ChangePartitionsCommand
-	(*RecoverPartitionsCommand)(nil),                 // 12: kring.v1.RecoverPartitionsCommand
-	(*SetMemberStatesCommand)(nil),                   // 13: kring.v1.SetMemberStatesCommand
-	(*StartOperationCommand)(nil),                    // 14: kring.v1.StartOperationCommand
-	(*ChangeOperationCommand)(nil),                   // 15: kring.v1.ChangeOperationCommand
-	(*SetRebalanceCommand)(nil),                      // 16: kring.v1.SetRebalanceCommand
-	(*RemoveMemberCommand)(nil),                      // 17: kring.v1.RemoveMemberCommand
-	(*ChangeCoordinatorCommand)(nil),                 // 18: kring.v1.ChangeCoordinatorCommand
-	(*AdoptCommand)(nil),                             // 19: kring.v1.AdoptCommand
-	(*RaiseLevelCommand)(nil),                        // 20: kring.v1.RaiseLevelCommand
-	(*AcceptMissingCommand)(nil),                     // 21: kring.v1.AcceptMissingCommand
-	(*CoordinatorSnapshot)(nil),                      // 22: kring.v1.CoordinatorSnapshot
-	(*RecoverPartitionsCommand_Item)(nil),            // 23: kring.v1.RecoverPartitionsCommand.Item
-	(*SetMemberStatesCommand_MemberStateChange)(nil), // 24: kring.v1.SetMemberStatesCommand.MemberStateChange
-	(*CoordinatorSnapshot_Restored)(nil),             // 25: kring.v1.CoordinatorSnapshot.Restored
-	(*CoordinatorSnapshot_LeavingCoordinator)(nil),   // 26: kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	(*CoordinatorSnapshot_OperationToken)(nil),       // 27: kring.v1.CoordinatorSnapshot.OperationToken
-	(*CoordinatorSnapshot_RetiredStore)(nil),         // 28: kring.v1.CoordinatorSnapshot.RetiredStore
-	(*CoordinatorSnapshot_MemberSince)(nil),          // 29: kring.v1.CoordinatorSnapshot.MemberSince
-	(*NoteBackupRequest)(nil),                        // 30: kring.v1.NoteBackupRequest
-	(*RaiseVersionsRequest)(nil),                     // 31: kring.v1.RaiseVersionsRequest
-	(*SetDefaultTTLRequest)(nil),                     // 32: kring.v1.SetDefaultTTLRequest
-	(*SidelineCommand)(nil),                          // 33: kring.v1.SidelineCommand
-	(*SetPrimaryZonesRequest)(nil),                   // 34: kring.v1.SetPrimaryZonesRequest
-	(*Weights)(nil),                                  // 35: kring.v1.Weights
-	(*ChangeFenceRequest)(nil),                       // 36: kring.v1.ChangeFenceRequest
-	(*NoteStandbyRequest)(nil),                       // 37: kring.v1.NoteStandbyRequest
-	(*Event)(nil),                                    // 38: kring.v1.Event
-	(*Settings)(nil),                                 // 39: kring.v1.Settings
-	(*Token)(nil),                                    // 40: kring.v1.Token
-	(*AccessList)(nil),                               // 41: kring.v1.AccessList
-	(*Member)(nil),                                   // 42: kring.v1.Member
-	(*Partition)(nil),                                // 43: kring.v1.Partition
-	(*Replica)(nil),                                  // 44: kring.v1.Replica
-	(*PlannedMove)(nil),                              // 45: kring.v1.PlannedMove
-	(*Operation)(nil),                                // 46: kring.v1.Operation
-	(OperationState)(0),                              // 47: kring.v1.OperationState
-	(*Amount)(nil),                                   // 48: kring.v1.Amount
-	(*Rebalance)(nil),                                // 49: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 50: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 51: kring.v1.Table
-	(*BackupNotes)(nil),                              // 52: kring.v1.BackupNotes
-	(*Sidelining)(nil),                               // 53: kring.v1.Sidelining
-	(*StandbyNote)(nil),                              // 54: kring.v1.StandbyNote
-	(*Decision)(nil),                                 // 55: kring.v1.Decision
-	(MemberState)(0),                                 // 56: kring.v1.MemberState
+	(*RecordImpactCommand)(nil),                      // 2: kring.v1.RecordImpactCommand
+	(*NoteEventsCommand)(nil),                        // 3: kring.v1.NoteEventsCommand
+	(*MintClusterCommand)(nil),                       // 4: kring.v1.MintClusterCommand
+	(*SetTokenCommand)(nil),                          // 5: kring.v1.SetTokenCommand
+	(*RegisterMemberCommand)(nil),                    // 6: kring.v1.RegisterMemberCommand
+	(*FormClusterCommand)(nil),                       // 7: kring.v1.FormClusterCommand
+	(*SetGroupsCommand)(nil),                         // 8: kring.v1.SetGroupsCommand
+	(*ChangePartitionCommand)(nil),                   // 9: kring.v1.ChangePartitionCommand
+	(*PartitionIntent)(nil),                          // 10: kring.v1.PartitionIntent
+	(*StoredMove)(nil),                               // 11: kring.v1.StoredMove
+	(*ChangePartitionsCommand)(nil),                  // 12: kring.v1.ChangePartitionsCommand
+	(*RecoverPartitionsCommand)(nil),                 // 13: kring.v1.RecoverPartitionsCommand
+	(*SetMemberStatesCommand)(nil),                   // 14: kring.v1.SetMemberStatesCommand
+	(*StartOperationCommand)(nil),                    // 15: kring.v1.StartOperationCommand
+	(*ChangeOperationCommand)(nil),                   // 16: kring.v1.ChangeOperationCommand
+	(*SetRebalanceCommand)(nil),                      // 17: kring.v1.SetRebalanceCommand
+	(*RemoveMemberCommand)(nil),                      // 18: kring.v1.RemoveMemberCommand
+	(*ChangeCoordinatorCommand)(nil),                 // 19: kring.v1.ChangeCoordinatorCommand
+	(*AdoptCommand)(nil),                             // 20: kring.v1.AdoptCommand
+	(*RaiseLevelCommand)(nil),                        // 21: kring.v1.RaiseLevelCommand
+	(*AcceptMissingCommand)(nil),                     // 22: kring.v1.AcceptMissingCommand
+	(*CoordinatorSnapshot)(nil),                      // 23: kring.v1.CoordinatorSnapshot
+	(*RecordImpactCommand_Entry)(nil),                // 24: kring.v1.RecordImpactCommand.Entry
+	(*RecoverPartitionsCommand_Item)(nil),            // 25: kring.v1.RecoverPartitionsCommand.Item
+	(*SetMemberStatesCommand_MemberStateChange)(nil), // 26: kring.v1.SetMemberStatesCommand.MemberStateChange
+	(*CoordinatorSnapshot_Restored)(nil),             // 27: kring.v1.CoordinatorSnapshot.Restored
+	(*CoordinatorSnapshot_LeavingCoordinator)(nil),   // 28: kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	(*CoordinatorSnapshot_OperationToken)(nil),       // 29: kring.v1.CoordinatorSnapshot.OperationToken
+	(*CoordinatorSnapshot_RetiredStore)(nil),         // 30: kring.v1.CoordinatorSnapshot.RetiredStore
+	(*CoordinatorSnapshot_MemberSince)(nil),          // 31: kring.v1.CoordinatorSnapshot.MemberSince
+	(*NoteBackupRequest)(nil),                        // 32: kring.v1.NoteBackupRequest
+	(*RaiseVersionsRequest)(nil),                     // 33: kring.v1.RaiseVersionsRequest
+	(*SetDefaultTTLRequest)(nil),                     // 34: kring.v1.SetDefaultTTLRequest
+	(*SidelineCommand)(nil),                          // 35: kring.v1.SidelineCommand
+	(*SetPrimaryZonesRequest)(nil),                   // 36: kring.v1.SetPrimaryZonesRequest
+	(*Weights)(nil),                                  // 37: kring.v1.Weights
+	(*ChangeFenceRequest)(nil),                       // 38: kring.v1.ChangeFenceRequest
+	(*NoteStandbyRequest)(nil),                       // 39: kring.v1.NoteStandbyRequest
+	(*Event)(nil),                                    // 40: kring.v1.Event
+	(*Settings)(nil),                                 // 41: kring.v1.Settings
+	(*Token)(nil),                                    // 42: kring.v1.Token
+	(*AccessList)(nil),                               // 43: kring.v1.AccessList
+	(*Member)(nil),                                   // 44: kring.v1.Member
+	(*Partition)(nil),                                // 45: kring.v1.Partition
+	(*Replica)(nil),                                  // 46: kring.v1.Replica
+	(*PlannedMove)(nil),                              // 47: kring.v1.PlannedMove
+	(*Operation)(nil),                                // 48: kring.v1.Operation
+	(OperationState)(0),                              // 49: kring.v1.OperationState
+	(*Amount)(nil),                                   // 50: kring.v1.Amount
+	(*Rebalance)(nil),                                // 51: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 52: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 53: kring.v1.Table
+	(*BackupNotes)(nil),                              // 54: kring.v1.BackupNotes
+	(*Sidelining)(nil),                               // 55: kring.v1.Sidelining
+	(*StandbyNote)(nil),                              // 56: kring.v1.StandbyNote
+	(*Decision)(nil),                                 // 57: kring.v1.Decision
+	(*ClientImpact)(nil),                             // 58: kring.v1.ClientImpact
+	(MemberState)(0),                                 // 59: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
-	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
-	5,  // 1: kring.v1.CoordinatorCommand.register:type_name -> kring.v1.RegisterMemberCommand
-	6,  // 2: kring.v1.CoordinatorCommand.form:type_name -> kring.v1.FormClusterCommand
-	8,  // 3: kring.v1.CoordinatorCommand.change_partition:type_name -> kring.v1.ChangePartitionCommand
-	13, // 4: kring.v1.CoordinatorCommand.set_member_states:type_name -> kring.v1.SetMemberStatesCommand
-	11, // 5: kring.v1.CoordinatorCommand.change_partitions:type_name -> kring.v1.ChangePartitionsCommand
-	12, // 6: kring.v1.CoordinatorCommand.recover_partitions:type_name -> kring.v1.RecoverPartitionsCommand
-	14, // 7: kring.v1.CoordinatorCommand.start_operation:type_name -> kring.v1.StartOperationCommand
-	15, // 8: kring.v1.CoordinatorCommand.change_operation:type_name -> kring.v1.ChangeOperationCommand
-	16, // 9: kring.v1.CoordinatorCommand.set_rebalance:type_name -> kring.v1.SetRebalanceCommand
-	17, // 10: kring.v1.CoordinatorCommand.remove_member:type_name -> kring.v1.RemoveMemberCommand
-	18, // 11: kring.v1.CoordinatorCommand.change_coordinator:type_name -> kring.v1.ChangeCoordinatorCommand
-	19, // 12: kring.v1.CoordinatorCommand.adopt:type_name -> kring.v1.AdoptCommand
-	21, // 13: kring.v1.CoordinatorCommand.accept_missing:type_name -> kring.v1.AcceptMissingCommand
-	20, // 14: kring.v1.CoordinatorCommand.raise_level:type_name -> kring.v1.RaiseLevelCommand
-	4,  // 15: kring.v1.CoordinatorCommand.set_token:type_name -> kring.v1.SetTokenCommand
-	30, // 16: kring.v1.CoordinatorCommand.note_backup:type_name -> kring.v1.NoteBackupRequest
-	31, // 17: kring.v1.CoordinatorCommand.raise_versions:type_name -> kring.v1.RaiseVersionsRequest
-	2,  // 18: kring.v1.CoordinatorCommand.note_events:type_name -> kring.v1.NoteEventsCommand
-	32, // 19: kring.v1.CoordinatorCommand.set_default_ttl:type_name -> kring.v1.SetDefaultTTLRequest
-	33, // 20: kring.v1.CoordinatorCommand.sideline:type_name -> kring.v1.SidelineCommand
-	34, // 21: kring.v1.CoordinatorCommand.set_primary_zones:type_name -> kring.v1.SetPrimaryZonesRequest
-	35, // 22: kring.v1.CoordinatorCommand.set_weights:type_name -> kring.v1.Weights
-	7,  // 23: kring.v1.CoordinatorCommand.set_groups:type_name -> kring.v1.SetGroupsCommand
-	36, // 24: kring.v1.CoordinatorCommand.change_fence:type_name -> kring.v1.ChangeFenceRequest
-	37, // 25: kring.v1.CoordinatorCommand.note_standby:type_name -> kring.v1.NoteStandbyRequest
-	38, // 26: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
-	39, // 27: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
-	40, // 28: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
-	41, // 29: kring.v1.SetTokenCommand.list:type_name -> kring.v1.AccessList
-	42, // 30: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
-	43, // 31: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
-	42, // 32: kring.v1.SetGroupsCommand.members:type_name -> kring.v1.Member
-	43, // 33: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
-	44, // 34: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	45, // 35: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
-	10, // 36: kring.v1.PartitionIntent.moves:type_name -> kring.v1.StoredMove
-	44, // 37: kring.v1.StoredMove.to:type_name -> kring.v1.Replica
-	8,  // 38: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	23, // 39: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	24, // 40: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	46, // 41: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	47, // 42: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	48, // 43: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
-	49, // 44: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	48, // 45: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
-	0,  // 46: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	39, // 47: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	42, // 48: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	43, // 49: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	50, // 50: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	51, // 51: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	29, // 52: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	28, // 53: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	46, // 54: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	27, // 55: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	49, // 56: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	50, // 57: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	38, // 58: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	26, // 59: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	25, // 60: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	41, // 61: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	52, // 62: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	53, // 63: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
-	35, // 64: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
-	54, // 65: kring.v1.CoordinatorSnapshot.standby:type_name -> kring.v1.StandbyNote
-	55, // 66: kring.v1.CoordinatorSnapshot.decisions:type_name -> kring.v1.Decision
-	9,  // 67: kring.v1.CoordinatorSnapshot.intents:type_name -> kring.v1.PartitionIntent
-	44, // 68: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	56, // 69: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	70, // [70:70] is the sub-list for method output_type
-	70, // [70:70] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	4,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
+	6,  // 1: kring.v1.CoordinatorCommand.register:type_name -> kring.v1.RegisterMemberCommand
+	7,  // 2: kring.v1.CoordinatorCommand.form:type_name -> kring.v1.FormClusterCommand
+	9,  // 3: kring.v1.CoordinatorCommand.change_partition:type_name -> kring.v1.ChangePartitionCommand
+	14, // 4: kring.v1.CoordinatorCommand.set_member_states:type_name -> kring.v1.SetMemberStatesCommand
+	12, // 5: kring.v1.CoordinatorCommand.change_partitions:type_name -> kring.v1.ChangePartitionsCommand
+	13, // 6: kring.v1.CoordinatorCommand.recover_partitions:type_name -> kring.v1.RecoverPartitionsCommand
+	15, // 7: kring.v1.CoordinatorCommand.start_operation:type_name -> kring.v1.StartOperationCommand
+	16, // 8: kring.v1.CoordinatorCommand.change_operation:type_name -> kring.v1.ChangeOperationCommand
+	17, // 9: kring.v1.CoordinatorCommand.set_rebalance:type_name -> kring.v1.SetRebalanceCommand
+	18, // 10: kring.v1.CoordinatorCommand.remove_member:type_name -> kring.v1.RemoveMemberCommand
+	19, // 11: kring.v1.CoordinatorCommand.change_coordinator:type_name -> kring.v1.ChangeCoordinatorCommand
+	20, // 12: kring.v1.CoordinatorCommand.adopt:type_name -> kring.v1.AdoptCommand
+	22, // 13: kring.v1.CoordinatorCommand.accept_missing:type_name -> kring.v1.AcceptMissingCommand
+	21, // 14: kring.v1.CoordinatorCommand.raise_level:type_name -> kring.v1.RaiseLevelCommand
+	5,  // 15: kring.v1.CoordinatorCommand.set_token:type_name -> kring.v1.SetTokenCommand
+	32, // 16: kring.v1.CoordinatorCommand.note_backup:type_name -> kring.v1.NoteBackupRequest
+	33, // 17: kring.v1.CoordinatorCommand.raise_versions:type_name -> kring.v1.RaiseVersionsRequest
+	3,  // 18: kring.v1.CoordinatorCommand.note_events:type_name -> kring.v1.NoteEventsCommand
+	34, // 19: kring.v1.CoordinatorCommand.set_default_ttl:type_name -> kring.v1.SetDefaultTTLRequest
+	35, // 20: kring.v1.CoordinatorCommand.sideline:type_name -> kring.v1.SidelineCommand
+	36, // 21: kring.v1.CoordinatorCommand.set_primary_zones:type_name -> kring.v1.SetPrimaryZonesRequest
+	37, // 22: kring.v1.CoordinatorCommand.set_weights:type_name -> kring.v1.Weights
+	8,  // 23: kring.v1.CoordinatorCommand.set_groups:type_name -> kring.v1.SetGroupsCommand
+	38, // 24: kring.v1.CoordinatorCommand.change_fence:type_name -> kring.v1.ChangeFenceRequest
+	39, // 25: kring.v1.CoordinatorCommand.note_standby:type_name -> kring.v1.NoteStandbyRequest
+	2,  // 26: kring.v1.CoordinatorCommand.record_impact:type_name -> kring.v1.RecordImpactCommand
+	24, // 27: kring.v1.RecordImpactCommand.entries:type_name -> kring.v1.RecordImpactCommand.Entry
+	40, // 28: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
+	41, // 29: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
+	42, // 30: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
+	43, // 31: kring.v1.SetTokenCommand.list:type_name -> kring.v1.AccessList
+	44, // 32: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
+	45, // 33: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
+	44, // 34: kring.v1.SetGroupsCommand.members:type_name -> kring.v1.Member
+	45, // 35: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
+	46, // 36: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
+	47, // 37: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
+	11, // 38: kring.v1.PartitionIntent.moves:type_name -> kring.v1.StoredMove
+	46, // 39: kring.v1.StoredMove.to:type_name -> kring.v1.Replica
+	9,  // 40: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	25, // 41: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	26, // 42: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	48, // 43: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	49, // 44: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	50, // 45: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
+	51, // 46: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	50, // 47: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
+	0,  // 48: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	41, // 49: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	44, // 50: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	45, // 51: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	52, // 52: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	53, // 53: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	31, // 54: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	30, // 55: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	48, // 56: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	29, // 57: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	51, // 58: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	52, // 59: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	40, // 60: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	28, // 61: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	27, // 62: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	43, // 63: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	54, // 64: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	55, // 65: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
+	37, // 66: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
+	56, // 67: kring.v1.CoordinatorSnapshot.standby:type_name -> kring.v1.StandbyNote
+	57, // 68: kring.v1.CoordinatorSnapshot.decisions:type_name -> kring.v1.Decision
+	10, // 69: kring.v1.CoordinatorSnapshot.intents:type_name -> kring.v1.PartitionIntent
+	58, // 70: kring.v1.RecordImpactCommand.Entry.clients:type_name -> kring.v1.ClientImpact
+	46, // 71: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	59, // 72: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	73, // [73:73] is the sub-list for method output_type
+	73, // [73:73] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
@@ -2765,6 +2890,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 		(*CoordinatorCommand_SetGroups)(nil),
 		(*CoordinatorCommand_ChangeFence)(nil),
 		(*CoordinatorCommand_NoteStandby)(nil),
+		(*CoordinatorCommand_RecordImpact)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2772,7 +2898,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_coordinator_state_proto_rawDesc), len(file_kring_v1_coordinator_state_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   29,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

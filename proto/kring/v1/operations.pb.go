@@ -246,7 +246,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{24, 0}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{26, 0}
 }
 
 type TransferProgress_Phase int32
@@ -298,7 +298,7 @@ func (x TransferProgress_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TransferProgress_Phase.Descriptor instead.
 func (TransferProgress_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{26, 0}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{28, 0}
 }
 
 // Operation is stored by the coordinators, so it survives a change of leader.
@@ -334,12 +334,13 @@ type Operation struct {
 	InheritedWeight   uint32   `protobuf:"varint,52,opt,name=inherited_weight,json=inheritedWeight,proto3" json:"inherited_weight,omitempty"`        // replace: other_node_id has it in place of weight_before; 0: it keeps its own
 	// The copies that have arrived for it. Below cluster level 15, a copy counts from the begin of its move. Absent: it
 	// started below cluster level 9.
-	Moved           *Amount `protobuf:"bytes,53,opt,name=moved,proto3" json:"moved,omitempty"`
-	Minimum         *Amount `protobuf:"bytes,54,opt,name=minimum,proto3" json:"minimum,omitempty"`                         // that it must move; final when it is done
-	HeldBefore      *Amount `protobuf:"bytes,55,opt,name=held_before,json=heldBefore,proto3" json:"held_before,omitempty"` // by node_id, unless that node leaves
-	Add             uint32  `protobuf:"varint,56,opt,name=add,proto3" json:"add,omitempty"`                                // rebalance: nodes that do not exist yet, with weight and zone if those are set
-	GroupSize       uint32  `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`   // set groups; 0: none
-	GroupSizeBefore uint32  `protobuf:"varint,71,opt,name=group_size_before,json=groupSizeBefore,proto3" json:"group_size_before,omitempty"`
+	Moved           *Amount       `protobuf:"bytes,53,opt,name=moved,proto3" json:"moved,omitempty"`
+	Minimum         *Amount       `protobuf:"bytes,54,opt,name=minimum,proto3" json:"minimum,omitempty"`                         // that it must move; final when it is done
+	HeldBefore      *Amount       `protobuf:"bytes,55,opt,name=held_before,json=heldBefore,proto3" json:"held_before,omitempty"` // by node_id, unless that node leaves
+	Add             uint32        `protobuf:"varint,56,opt,name=add,proto3" json:"add,omitempty"`                                // rebalance: nodes that do not exist yet, with weight and zone if those are set
+	GroupSize       uint32        `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`   // set groups; 0: none
+	GroupSizeBefore uint32        `protobuf:"varint,71,opt,name=group_size_before,json=groupSizeBefore,proto3" json:"group_size_before,omitempty"`
+	Clients         *ClientImpact `protobuf:"bytes,220,opt,name=clients,proto3" json:"clients,omitempty"` // stored from cluster level 16 on; absent: not measured
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -584,6 +585,152 @@ func (x *Operation) GetGroupSizeBefore() uint32 {
 	return 0
 }
 
+func (x *Operation) GetClients() *ClientImpact {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+// ClientImpact is what clients saw around an operation.
+type ClientImpact struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Before, during and after the operation, in that order. A period that has not begun is left out.
+	Periods       []*ClientPeriod `protobuf:"bytes,1,rep,name=periods,proto3" json:"periods,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClientImpact) Reset() {
+	*x = ClientImpact{}
+	mi := &file_kring_v1_operations_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientImpact) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientImpact) ProtoMessage() {}
+
+func (x *ClientImpact) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_operations_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientImpact.ProtoReflect.Descriptor instead.
+func (*ClientImpact) Descriptor() ([]byte, []int) {
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ClientImpact) GetPeriods() []*ClientPeriod {
+	if x != nil {
+		return x.Periods
+	}
+	return nil
+}
+
+// ClientPeriod sums up the requests of all clients in a period.
+type ClientPeriod struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	MeasuredMillis uint64                 `protobuf:"varint,1,opt,name=measured_millis,json=measuredMillis,proto3" json:"measured_millis,omitempty"` // the time that requests and p99_micros cover; 0: nothing is known
+	Requests       uint64                 `protobuf:"varint,2,opt,name=requests,proto3" json:"requests,omitempty"`
+	Failed         uint64                 `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`                        // through no fault of their client
+	P99Micros      uint64                 `protobuf:"varint,4,opt,name=p99_micros,json=p99Micros,proto3" json:"p99_micros,omitempty"` // 0: no request had a latency
+	Partial        bool                   `protobuf:"varint,5,opt,name=partial,proto3" json:"partial,omitempty"`                      // some of the period was not measured, so more requests may have failed
+	Closed         bool                   `protobuf:"varint,6,opt,name=closed,proto3" json:"closed,omitempty"`                        // the figures are final
+	Latencies      *LatencyCounts         `protobuf:"bytes,7,opt,name=latencies,proto3" json:"latencies,omitempty"`                   // from which a new leader continues; absent once the period is closed
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ClientPeriod) Reset() {
+	*x = ClientPeriod{}
+	mi := &file_kring_v1_operations_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientPeriod) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientPeriod) ProtoMessage() {}
+
+func (x *ClientPeriod) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_operations_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientPeriod.ProtoReflect.Descriptor instead.
+func (*ClientPeriod) Descriptor() ([]byte, []int) {
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ClientPeriod) GetMeasuredMillis() uint64 {
+	if x != nil {
+		return x.MeasuredMillis
+	}
+	return 0
+}
+
+func (x *ClientPeriod) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *ClientPeriod) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *ClientPeriod) GetP99Micros() uint64 {
+	if x != nil {
+		return x.P99Micros
+	}
+	return 0
+}
+
+func (x *ClientPeriod) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+func (x *ClientPeriod) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
+func (x *ClientPeriod) GetLatencies() *LatencyCounts {
+	if x != nil {
+		return x.Latencies
+	}
+	return nil
+}
+
 // Amount is a number of copies with their estimated size.
 type Amount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -596,7 +743,7 @@ type Amount struct {
 
 func (x *Amount) Reset() {
 	*x = Amount{}
-	mi := &file_kring_v1_operations_proto_msgTypes[1]
+	mi := &file_kring_v1_operations_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +755,7 @@ func (x *Amount) String() string {
 func (*Amount) ProtoMessage() {}
 
 func (x *Amount) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[1]
+	mi := &file_kring_v1_operations_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +768,7 @@ func (x *Amount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Amount.ProtoReflect.Descriptor instead.
 func (*Amount) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{1}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Amount) GetCopies() uint32 {
@@ -660,7 +807,7 @@ type OperationProgress struct {
 
 func (x *OperationProgress) Reset() {
 	*x = OperationProgress{}
-	mi := &file_kring_v1_operations_proto_msgTypes[2]
+	mi := &file_kring_v1_operations_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +819,7 @@ func (x *OperationProgress) String() string {
 func (*OperationProgress) ProtoMessage() {}
 
 func (x *OperationProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[2]
+	mi := &file_kring_v1_operations_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +832,7 @@ func (x *OperationProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationProgress.ProtoReflect.Descriptor instead.
 func (*OperationProgress) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{2}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *OperationProgress) GetOperation() *Operation {
@@ -744,7 +891,7 @@ type StartOperationRequest struct {
 
 func (x *StartOperationRequest) Reset() {
 	*x = StartOperationRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[3]
+	mi := &file_kring_v1_operations_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +903,7 @@ func (x *StartOperationRequest) String() string {
 func (*StartOperationRequest) ProtoMessage() {}
 
 func (x *StartOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[3]
+	mi := &file_kring_v1_operations_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +916,7 @@ func (x *StartOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartOperationRequest.ProtoReflect.Descriptor instead.
 func (*StartOperationRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{3}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StartOperationRequest) GetClusterId() string {
@@ -810,7 +957,7 @@ type StartOperationResponse struct {
 
 func (x *StartOperationResponse) Reset() {
 	*x = StartOperationResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[4]
+	mi := &file_kring_v1_operations_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -822,7 +969,7 @@ func (x *StartOperationResponse) String() string {
 func (*StartOperationResponse) ProtoMessage() {}
 
 func (x *StartOperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[4]
+	mi := &file_kring_v1_operations_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -835,7 +982,7 @@ func (x *StartOperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartOperationResponse.ProtoReflect.Descriptor instead.
 func (*StartOperationResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StartOperationResponse) GetOperation() *Operation {
@@ -868,7 +1015,7 @@ type OperationPlan struct {
 
 func (x *OperationPlan) Reset() {
 	*x = OperationPlan{}
-	mi := &file_kring_v1_operations_proto_msgTypes[5]
+	mi := &file_kring_v1_operations_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +1027,7 @@ func (x *OperationPlan) String() string {
 func (*OperationPlan) ProtoMessage() {}
 
 func (x *OperationPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[5]
+	mi := &file_kring_v1_operations_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +1040,7 @@ func (x *OperationPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationPlan.ProtoReflect.Descriptor instead.
 func (*OperationPlan) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *OperationPlan) GetCopies() uint32 {
@@ -956,7 +1103,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_kring_v1_operations_proto_msgTypes[6]
+	mi := &file_kring_v1_operations_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1115,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[6]
+	mi := &file_kring_v1_operations_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1128,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Verdict) GetObstacle() string {
@@ -1015,7 +1162,7 @@ type NodeBalance struct {
 
 func (x *NodeBalance) Reset() {
 	*x = NodeBalance{}
-	mi := &file_kring_v1_operations_proto_msgTypes[7]
+	mi := &file_kring_v1_operations_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1174,7 @@ func (x *NodeBalance) String() string {
 func (*NodeBalance) ProtoMessage() {}
 
 func (x *NodeBalance) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[7]
+	mi := &file_kring_v1_operations_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1187,7 @@ func (x *NodeBalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeBalance.ProtoReflect.Descriptor instead.
 func (*NodeBalance) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NodeBalance) GetNodeId() string {
@@ -1117,7 +1264,7 @@ type NodeBytes struct {
 
 func (x *NodeBytes) Reset() {
 	*x = NodeBytes{}
-	mi := &file_kring_v1_operations_proto_msgTypes[8]
+	mi := &file_kring_v1_operations_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1129,7 +1276,7 @@ func (x *NodeBytes) String() string {
 func (*NodeBytes) ProtoMessage() {}
 
 func (x *NodeBytes) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[8]
+	mi := &file_kring_v1_operations_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1142,7 +1289,7 @@ func (x *NodeBytes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeBytes.ProtoReflect.Descriptor instead.
 func (*NodeBytes) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *NodeBytes) GetBefore() uint64 {
@@ -1172,7 +1319,7 @@ type PlannedMove struct {
 
 func (x *PlannedMove) Reset() {
 	*x = PlannedMove{}
-	mi := &file_kring_v1_operations_proto_msgTypes[9]
+	mi := &file_kring_v1_operations_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1331,7 @@ func (x *PlannedMove) String() string {
 func (*PlannedMove) ProtoMessage() {}
 
 func (x *PlannedMove) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[9]
+	mi := &file_kring_v1_operations_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1344,7 @@ func (x *PlannedMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMove.ProtoReflect.Descriptor instead.
 func (*PlannedMove) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PlannedMove) GetPartition() uint32 {
@@ -1245,7 +1392,7 @@ type ChangeOperationRequest struct {
 
 func (x *ChangeOperationRequest) Reset() {
 	*x = ChangeOperationRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[10]
+	mi := &file_kring_v1_operations_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1257,7 +1404,7 @@ func (x *ChangeOperationRequest) String() string {
 func (*ChangeOperationRequest) ProtoMessage() {}
 
 func (x *ChangeOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[10]
+	mi := &file_kring_v1_operations_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1270,7 +1417,7 @@ func (x *ChangeOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeOperationRequest.ProtoReflect.Descriptor instead.
 func (*ChangeOperationRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ChangeOperationRequest) GetId() uint64 {
@@ -1296,7 +1443,7 @@ type ChangeOperationResponse struct {
 
 func (x *ChangeOperationResponse) Reset() {
 	*x = ChangeOperationResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[11]
+	mi := &file_kring_v1_operations_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1455,7 @@ func (x *ChangeOperationResponse) String() string {
 func (*ChangeOperationResponse) ProtoMessage() {}
 
 func (x *ChangeOperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[11]
+	mi := &file_kring_v1_operations_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1468,7 @@ func (x *ChangeOperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeOperationResponse.ProtoReflect.Descriptor instead.
 func (*ChangeOperationResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChangeOperationResponse) GetOperation() *Operation {
@@ -1340,7 +1487,7 @@ type ListOperationsRequest struct {
 
 func (x *ListOperationsRequest) Reset() {
 	*x = ListOperationsRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[12]
+	mi := &file_kring_v1_operations_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1499,7 @@ func (x *ListOperationsRequest) String() string {
 func (*ListOperationsRequest) ProtoMessage() {}
 
 func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[12]
+	mi := &file_kring_v1_operations_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1512,7 @@ func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperationsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListOperationsRequest) GetId() uint64 {
@@ -1384,7 +1531,7 @@ type ListOperationsResponse struct {
 
 func (x *ListOperationsResponse) Reset() {
 	*x = ListOperationsResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[13]
+	mi := &file_kring_v1_operations_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1396,7 +1543,7 @@ func (x *ListOperationsResponse) String() string {
 func (*ListOperationsResponse) ProtoMessage() {}
 
 func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[13]
+	mi := &file_kring_v1_operations_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1409,7 +1556,7 @@ func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperationsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListOperationsResponse) GetOperations() []*OperationProgress {
@@ -1435,7 +1582,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_kring_v1_operations_proto_msgTypes[14]
+	mi := &file_kring_v1_operations_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1447,7 +1594,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[14]
+	mi := &file_kring_v1_operations_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1460,7 +1607,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Rebalance) GetPaused() bool {
@@ -1525,7 +1672,7 @@ type Guard struct {
 
 func (x *Guard) Reset() {
 	*x = Guard{}
-	mi := &file_kring_v1_operations_proto_msgTypes[15]
+	mi := &file_kring_v1_operations_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1684,7 @@ func (x *Guard) String() string {
 func (*Guard) ProtoMessage() {}
 
 func (x *Guard) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[15]
+	mi := &file_kring_v1_operations_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1697,7 @@ func (x *Guard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guard.ProtoReflect.Descriptor instead.
 func (*Guard) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Guard) GetOff() bool {
@@ -1576,7 +1723,7 @@ type SetRebalanceRequest struct {
 
 func (x *SetRebalanceRequest) Reset() {
 	*x = SetRebalanceRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[16]
+	mi := &file_kring_v1_operations_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1735,7 @@ func (x *SetRebalanceRequest) String() string {
 func (*SetRebalanceRequest) ProtoMessage() {}
 
 func (x *SetRebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[16]
+	mi := &file_kring_v1_operations_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1748,7 @@ func (x *SetRebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalanceRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetRebalanceRequest) GetRebalance() *Rebalance {
@@ -1620,7 +1767,7 @@ type SetRebalanceResponse struct {
 
 func (x *SetRebalanceResponse) Reset() {
 	*x = SetRebalanceResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[17]
+	mi := &file_kring_v1_operations_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1632,7 +1779,7 @@ func (x *SetRebalanceResponse) String() string {
 func (*SetRebalanceResponse) ProtoMessage() {}
 
 func (x *SetRebalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[17]
+	mi := &file_kring_v1_operations_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1645,7 +1792,7 @@ func (x *SetRebalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalanceResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalanceResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetRebalanceResponse) GetRebalance() *Rebalance {
@@ -1663,7 +1810,7 @@ type GetRebalanceRequest struct {
 
 func (x *GetRebalanceRequest) Reset() {
 	*x = GetRebalanceRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[18]
+	mi := &file_kring_v1_operations_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1822,7 @@ func (x *GetRebalanceRequest) String() string {
 func (*GetRebalanceRequest) ProtoMessage() {}
 
 func (x *GetRebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[18]
+	mi := &file_kring_v1_operations_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1835,7 @@ func (x *GetRebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalanceRequest.ProtoReflect.Descriptor instead.
 func (*GetRebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{20}
 }
 
 type GetRebalanceResponse struct {
@@ -1706,13 +1853,14 @@ type GetRebalanceResponse struct {
 	LimitedBy      string                 `protobuf:"bytes,11,opt,name=limited_by,json=limitedBy,proto3" json:"limited_by,omitempty"`                  // what limits the moves now, as a phrase for operators; empty: nothing moves, or it is not known
 	Chosen         *Rebalance             `protobuf:"bytes,12,opt,name=chosen,proto3" json:"chosen,omitempty"`                                         // as operators have set it: zero fields follow the defaults
 	Outrun         string                 `protobuf:"bytes,13,opt,name=outrun,proto3" json:"outrun,omitempty"`                                         // for operators: writes outrun the rate limit, and which rate would suffice; empty: they do not
+	AwaitedNodes   []string               `protobuf:"bytes,220,rep,name=awaited_nodes,json=awaitedNodes,proto3" json:"awaited_nodes,omitempty"`        // failed nodes without which none of the moves that are left can run
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetRebalanceResponse) Reset() {
 	*x = GetRebalanceResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[19]
+	mi := &file_kring_v1_operations_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1724,7 +1872,7 @@ func (x *GetRebalanceResponse) String() string {
 func (*GetRebalanceResponse) ProtoMessage() {}
 
 func (x *GetRebalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[19]
+	mi := &file_kring_v1_operations_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1737,7 +1885,7 @@ func (x *GetRebalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalanceResponse.ProtoReflect.Descriptor instead.
 func (*GetRebalanceResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{19}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetRebalanceResponse) GetRebalance() *Rebalance {
@@ -1831,6 +1979,13 @@ func (x *GetRebalanceResponse) GetOutrun() string {
 	return ""
 }
 
+func (x *GetRebalanceResponse) GetAwaitedNodes() []string {
+	if x != nil {
+		return x.AwaitedNodes
+	}
+	return nil
+}
+
 // Transfer is one copy in transfer.
 type Transfer struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -1850,7 +2005,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_kring_v1_operations_proto_msgTypes[20]
+	mi := &file_kring_v1_operations_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +2017,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[20]
+	mi := &file_kring_v1_operations_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +2030,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{20}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Transfer) GetPartition() uint32 {
@@ -1961,7 +2116,7 @@ type ClientLatency struct {
 
 func (x *ClientLatency) Reset() {
 	*x = ClientLatency{}
-	mi := &file_kring_v1_operations_proto_msgTypes[21]
+	mi := &file_kring_v1_operations_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +2128,7 @@ func (x *ClientLatency) String() string {
 func (*ClientLatency) ProtoMessage() {}
 
 func (x *ClientLatency) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[21]
+	mi := &file_kring_v1_operations_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2141,7 @@ func (x *ClientLatency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientLatency.ProtoReflect.Descriptor instead.
 func (*ClientLatency) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{21}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClientLatency) GetRequestsPerSecond() float64 {
@@ -2027,7 +2182,7 @@ type WatchEventsRequest struct {
 
 func (x *WatchEventsRequest) Reset() {
 	*x = WatchEventsRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[22]
+	mi := &file_kring_v1_operations_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2194,7 @@ func (x *WatchEventsRequest) String() string {
 func (*WatchEventsRequest) ProtoMessage() {}
 
 func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[22]
+	mi := &file_kring_v1_operations_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2207,7 @@ func (x *WatchEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEventsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{22}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WatchEventsRequest) GetAfterId() uint64 {
@@ -2081,7 +2236,7 @@ type WatchEventsResponse struct {
 
 func (x *WatchEventsResponse) Reset() {
 	*x = WatchEventsResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[23]
+	mi := &file_kring_v1_operations_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2093,7 +2248,7 @@ func (x *WatchEventsResponse) String() string {
 func (*WatchEventsResponse) ProtoMessage() {}
 
 func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[23]
+	mi := &file_kring_v1_operations_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2106,7 +2261,7 @@ func (x *WatchEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEventsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEventsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{23}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchEventsResponse) GetEvents() []*Event {
@@ -2155,7 +2310,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_kring_v1_operations_proto_msgTypes[24]
+	mi := &file_kring_v1_operations_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2167,7 +2322,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[24]
+	mi := &file_kring_v1_operations_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2180,7 +2335,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{24}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Event) GetId() uint64 {
@@ -2261,7 +2416,7 @@ type MemberOverride struct {
 
 func (x *MemberOverride) Reset() {
 	*x = MemberOverride{}
-	mi := &file_kring_v1_operations_proto_msgTypes[25]
+	mi := &file_kring_v1_operations_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +2428,7 @@ func (x *MemberOverride) String() string {
 func (*MemberOverride) ProtoMessage() {}
 
 func (x *MemberOverride) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[25]
+	mi := &file_kring_v1_operations_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +2441,7 @@ func (x *MemberOverride) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberOverride.ProtoReflect.Descriptor instead.
 func (*MemberOverride) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{25}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MemberOverride) GetNodeId() string {
@@ -2346,7 +2501,7 @@ type TransferProgress struct {
 
 func (x *TransferProgress) Reset() {
 	*x = TransferProgress{}
-	mi := &file_kring_v1_operations_proto_msgTypes[26]
+	mi := &file_kring_v1_operations_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2358,7 +2513,7 @@ func (x *TransferProgress) String() string {
 func (*TransferProgress) ProtoMessage() {}
 
 func (x *TransferProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[26]
+	mi := &file_kring_v1_operations_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2371,7 +2526,7 @@ func (x *TransferProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferProgress.ProtoReflect.Descriptor instead.
 func (*TransferProgress) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{26}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TransferProgress) GetPartition() uint32 {
@@ -2435,7 +2590,7 @@ type MoveAccount struct {
 
 func (x *MoveAccount) Reset() {
 	*x = MoveAccount{}
-	mi := &file_kring_v1_operations_proto_msgTypes[27]
+	mi := &file_kring_v1_operations_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2447,7 +2602,7 @@ func (x *MoveAccount) String() string {
 func (*MoveAccount) ProtoMessage() {}
 
 func (x *MoveAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[27]
+	mi := &file_kring_v1_operations_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2460,7 +2615,7 @@ func (x *MoveAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveAccount.ProtoReflect.Descriptor instead.
 func (*MoveAccount) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{27}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MoveAccount) GetPartition() uint32 {
@@ -2548,7 +2703,7 @@ type LatencyCounts struct {
 
 func (x *LatencyCounts) Reset() {
 	*x = LatencyCounts{}
-	mi := &file_kring_v1_operations_proto_msgTypes[28]
+	mi := &file_kring_v1_operations_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2560,7 +2715,7 @@ func (x *LatencyCounts) String() string {
 func (*LatencyCounts) ProtoMessage() {}
 
 func (x *LatencyCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[28]
+	mi := &file_kring_v1_operations_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2573,7 +2728,7 @@ func (x *LatencyCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatencyCounts.ProtoReflect.Descriptor instead.
 func (*LatencyCounts) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{28}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LatencyCounts) GetUpperMicros() []uint64 {
@@ -2621,7 +2776,7 @@ type SetDefaultTTLRequest struct {
 
 func (x *SetDefaultTTLRequest) Reset() {
 	*x = SetDefaultTTLRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[29]
+	mi := &file_kring_v1_operations_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2788,7 @@ func (x *SetDefaultTTLRequest) String() string {
 func (*SetDefaultTTLRequest) ProtoMessage() {}
 
 func (x *SetDefaultTTLRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[29]
+	mi := &file_kring_v1_operations_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2801,7 @@ func (x *SetDefaultTTLRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDefaultTTLRequest.ProtoReflect.Descriptor instead.
 func (*SetDefaultTTLRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{29}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetDefaultTTLRequest) GetRule() *DefaultTTL {
@@ -2672,7 +2827,7 @@ type SetDefaultTTLResponse struct {
 
 func (x *SetDefaultTTLResponse) Reset() {
 	*x = SetDefaultTTLResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[30]
+	mi := &file_kring_v1_operations_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2684,7 +2839,7 @@ func (x *SetDefaultTTLResponse) String() string {
 func (*SetDefaultTTLResponse) ProtoMessage() {}
 
 func (x *SetDefaultTTLResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[30]
+	mi := &file_kring_v1_operations_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2697,7 +2852,7 @@ func (x *SetDefaultTTLResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDefaultTTLResponse.ProtoReflect.Descriptor instead.
 func (*SetDefaultTTLResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{30}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetDefaultTTLResponse) GetRules() []*DefaultTTL {
@@ -2716,7 +2871,7 @@ type SetPrimaryZonesRequest struct {
 
 func (x *SetPrimaryZonesRequest) Reset() {
 	*x = SetPrimaryZonesRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[31]
+	mi := &file_kring_v1_operations_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2728,7 +2883,7 @@ func (x *SetPrimaryZonesRequest) String() string {
 func (*SetPrimaryZonesRequest) ProtoMessage() {}
 
 func (x *SetPrimaryZonesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[31]
+	mi := &file_kring_v1_operations_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2741,7 +2896,7 @@ func (x *SetPrimaryZonesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPrimaryZonesRequest.ProtoReflect.Descriptor instead.
 func (*SetPrimaryZonesRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{31}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetPrimaryZonesRequest) GetZones() []string {
@@ -2760,7 +2915,7 @@ type SetPrimaryZonesResponse struct {
 
 func (x *SetPrimaryZonesResponse) Reset() {
 	*x = SetPrimaryZonesResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[32]
+	mi := &file_kring_v1_operations_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2772,7 +2927,7 @@ func (x *SetPrimaryZonesResponse) String() string {
 func (*SetPrimaryZonesResponse) ProtoMessage() {}
 
 func (x *SetPrimaryZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[32]
+	mi := &file_kring_v1_operations_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2785,7 +2940,7 @@ func (x *SetPrimaryZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPrimaryZonesResponse.ProtoReflect.Descriptor instead.
 func (*SetPrimaryZonesResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{32}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SetPrimaryZonesResponse) GetTableVersion() uint64 {
@@ -2799,7 +2954,7 @@ var File_kring_v1_operations_proto protoreflect.FileDescriptor
 
 const file_kring_v1_operations_proto_rawDesc = "" +
 	"\n" +
-	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xb5\b\n" +
+	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xe8\b\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.kring.v1.OperationKindR\x04kind\x12\x17\n" +
@@ -2835,7 +2990,19 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x03add\x188 \x01(\rR\x03add\x12\x1d\n" +
 	"\n" +
 	"group_size\x18F \x01(\rR\tgroupSize\x12*\n" +
-	"\x11group_size_before\x18G \x01(\rR\x0fgroupSizeBefore\"N\n" +
+	"\x11group_size_before\x18G \x01(\rR\x0fgroupSizeBefore\x121\n" +
+	"\aclients\x18\xdc\x01 \x01(\v2\x16.kring.v1.ClientImpactR\aclients\"@\n" +
+	"\fClientImpact\x120\n" +
+	"\aperiods\x18\x01 \x03(\v2\x16.kring.v1.ClientPeriodR\aperiods\"\xf3\x01\n" +
+	"\fClientPeriod\x12'\n" +
+	"\x0fmeasured_millis\x18\x01 \x01(\x04R\x0emeasuredMillis\x12\x1a\n" +
+	"\brequests\x18\x02 \x01(\x04R\brequests\x12\x16\n" +
+	"\x06failed\x18\x03 \x01(\x04R\x06failed\x12\x1d\n" +
+	"\n" +
+	"p99_micros\x18\x04 \x01(\x04R\tp99Micros\x12\x18\n" +
+	"\apartial\x18\x05 \x01(\bR\apartial\x12\x16\n" +
+	"\x06closed\x18\x06 \x01(\bR\x06closed\x125\n" +
+	"\tlatencies\x18\a \x01(\v2\x17.kring.v1.LatencyCountsR\tlatencies\"N\n" +
 	"\x06Amount\x12\x16\n" +
 	"\x06copies\x18\x01 \x01(\rR\x06copies\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x16\n" +
@@ -2916,7 +3083,7 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\"I\n" +
 	"\x14SetRebalanceResponse\x121\n" +
 	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\"\x15\n" +
-	"\x13GetRebalanceRequest\"\x91\x04\n" +
+	"\x13GetRebalanceRequest\"\xb7\x04\n" +
 	"\x14GetRebalanceResponse\x121\n" +
 	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\x120\n" +
 	"\ttransfers\x18\x02 \x03(\v2\x12.kring.v1.TransferR\ttransfers\x12\x1d\n" +
@@ -2936,7 +3103,8 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\n" +
 	"limited_by\x18\v \x01(\tR\tlimitedBy\x12+\n" +
 	"\x06chosen\x18\f \x01(\v2\x13.kring.v1.RebalanceR\x06chosen\x12\x16\n" +
-	"\x06outrun\x18\r \x01(\tR\x06outrun\"\xc5\x02\n" +
+	"\x06outrun\x18\r \x01(\tR\x06outrun\x12$\n" +
+	"\rawaited_nodes\x18\xdc\x01 \x03(\tR\fawaitedNodes\"\xc5\x02\n" +
 	"\bTransfer\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -3093,107 +3261,112 @@ func file_kring_v1_operations_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_operations_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_kring_v1_operations_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_kring_v1_operations_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_kring_v1_operations_proto_goTypes = []any{
 	(OperationKind)(0),              // 0: kring.v1.OperationKind
 	(OperationState)(0),             // 1: kring.v1.OperationState
 	(Event_Type)(0),                 // 2: kring.v1.Event.Type
 	(TransferProgress_Phase)(0),     // 3: kring.v1.TransferProgress.Phase
 	(*Operation)(nil),               // 4: kring.v1.Operation
-	(*Amount)(nil),                  // 5: kring.v1.Amount
-	(*OperationProgress)(nil),       // 6: kring.v1.OperationProgress
-	(*StartOperationRequest)(nil),   // 7: kring.v1.StartOperationRequest
-	(*StartOperationResponse)(nil),  // 8: kring.v1.StartOperationResponse
-	(*OperationPlan)(nil),           // 9: kring.v1.OperationPlan
-	(*Verdict)(nil),                 // 10: kring.v1.Verdict
-	(*NodeBalance)(nil),             // 11: kring.v1.NodeBalance
-	(*NodeBytes)(nil),               // 12: kring.v1.NodeBytes
-	(*PlannedMove)(nil),             // 13: kring.v1.PlannedMove
-	(*ChangeOperationRequest)(nil),  // 14: kring.v1.ChangeOperationRequest
-	(*ChangeOperationResponse)(nil), // 15: kring.v1.ChangeOperationResponse
-	(*ListOperationsRequest)(nil),   // 16: kring.v1.ListOperationsRequest
-	(*ListOperationsResponse)(nil),  // 17: kring.v1.ListOperationsResponse
-	(*Rebalance)(nil),               // 18: kring.v1.Rebalance
-	(*Guard)(nil),                   // 19: kring.v1.Guard
-	(*SetRebalanceRequest)(nil),     // 20: kring.v1.SetRebalanceRequest
-	(*SetRebalanceResponse)(nil),    // 21: kring.v1.SetRebalanceResponse
-	(*GetRebalanceRequest)(nil),     // 22: kring.v1.GetRebalanceRequest
-	(*GetRebalanceResponse)(nil),    // 23: kring.v1.GetRebalanceResponse
-	(*Transfer)(nil),                // 24: kring.v1.Transfer
-	(*ClientLatency)(nil),           // 25: kring.v1.ClientLatency
-	(*WatchEventsRequest)(nil),      // 26: kring.v1.WatchEventsRequest
-	(*WatchEventsResponse)(nil),     // 27: kring.v1.WatchEventsResponse
-	(*Event)(nil),                   // 28: kring.v1.Event
-	(*MemberOverride)(nil),          // 29: kring.v1.MemberOverride
-	(*TransferProgress)(nil),        // 30: kring.v1.TransferProgress
-	(*MoveAccount)(nil),             // 31: kring.v1.MoveAccount
-	(*LatencyCounts)(nil),           // 32: kring.v1.LatencyCounts
-	(*SetDefaultTTLRequest)(nil),    // 33: kring.v1.SetDefaultTTLRequest
-	(*SetDefaultTTLResponse)(nil),   // 34: kring.v1.SetDefaultTTLResponse
-	(*SetPrimaryZonesRequest)(nil),  // 35: kring.v1.SetPrimaryZonesRequest
-	(*SetPrimaryZonesResponse)(nil), // 36: kring.v1.SetPrimaryZonesResponse
-	(*Replica)(nil),                 // 37: kring.v1.Replica
-	(*DefaultTTL)(nil),              // 38: kring.v1.DefaultTTL
-	(*SetSidelineRequest)(nil),      // 39: kring.v1.SetSidelineRequest
-	(*SetSidelineResponse)(nil),     // 40: kring.v1.SetSidelineResponse
+	(*ClientImpact)(nil),            // 5: kring.v1.ClientImpact
+	(*ClientPeriod)(nil),            // 6: kring.v1.ClientPeriod
+	(*Amount)(nil),                  // 7: kring.v1.Amount
+	(*OperationProgress)(nil),       // 8: kring.v1.OperationProgress
+	(*StartOperationRequest)(nil),   // 9: kring.v1.StartOperationRequest
+	(*StartOperationResponse)(nil),  // 10: kring.v1.StartOperationResponse
+	(*OperationPlan)(nil),           // 11: kring.v1.OperationPlan
+	(*Verdict)(nil),                 // 12: kring.v1.Verdict
+	(*NodeBalance)(nil),             // 13: kring.v1.NodeBalance
+	(*NodeBytes)(nil),               // 14: kring.v1.NodeBytes
+	(*PlannedMove)(nil),             // 15: kring.v1.PlannedMove
+	(*ChangeOperationRequest)(nil),  // 16: kring.v1.ChangeOperationRequest
+	(*ChangeOperationResponse)(nil), // 17: kring.v1.ChangeOperationResponse
+	(*ListOperationsRequest)(nil),   // 18: kring.v1.ListOperationsRequest
+	(*ListOperationsResponse)(nil),  // 19: kring.v1.ListOperationsResponse
+	(*Rebalance)(nil),               // 20: kring.v1.Rebalance
+	(*Guard)(nil),                   // 21: kring.v1.Guard
+	(*SetRebalanceRequest)(nil),     // 22: kring.v1.SetRebalanceRequest
+	(*SetRebalanceResponse)(nil),    // 23: kring.v1.SetRebalanceResponse
+	(*GetRebalanceRequest)(nil),     // 24: kring.v1.GetRebalanceRequest
+	(*GetRebalanceResponse)(nil),    // 25: kring.v1.GetRebalanceResponse
+	(*Transfer)(nil),                // 26: kring.v1.Transfer
+	(*ClientLatency)(nil),           // 27: kring.v1.ClientLatency
+	(*WatchEventsRequest)(nil),      // 28: kring.v1.WatchEventsRequest
+	(*WatchEventsResponse)(nil),     // 29: kring.v1.WatchEventsResponse
+	(*Event)(nil),                   // 30: kring.v1.Event
+	(*MemberOverride)(nil),          // 31: kring.v1.MemberOverride
+	(*TransferProgress)(nil),        // 32: kring.v1.TransferProgress
+	(*MoveAccount)(nil),             // 33: kring.v1.MoveAccount
+	(*LatencyCounts)(nil),           // 34: kring.v1.LatencyCounts
+	(*SetDefaultTTLRequest)(nil),    // 35: kring.v1.SetDefaultTTLRequest
+	(*SetDefaultTTLResponse)(nil),   // 36: kring.v1.SetDefaultTTLResponse
+	(*SetPrimaryZonesRequest)(nil),  // 37: kring.v1.SetPrimaryZonesRequest
+	(*SetPrimaryZonesResponse)(nil), // 38: kring.v1.SetPrimaryZonesResponse
+	(*Replica)(nil),                 // 39: kring.v1.Replica
+	(*DefaultTTL)(nil),              // 40: kring.v1.DefaultTTL
+	(*SetSidelineRequest)(nil),      // 41: kring.v1.SetSidelineRequest
+	(*SetSidelineResponse)(nil),     // 42: kring.v1.SetSidelineResponse
 }
 var file_kring_v1_operations_proto_depIdxs = []int32{
 	0,  // 0: kring.v1.Operation.kind:type_name -> kring.v1.OperationKind
 	1,  // 1: kring.v1.Operation.state:type_name -> kring.v1.OperationState
-	5,  // 2: kring.v1.Operation.moved:type_name -> kring.v1.Amount
-	5,  // 3: kring.v1.Operation.minimum:type_name -> kring.v1.Amount
-	5,  // 4: kring.v1.Operation.held_before:type_name -> kring.v1.Amount
-	4,  // 5: kring.v1.OperationProgress.operation:type_name -> kring.v1.Operation
-	4,  // 6: kring.v1.StartOperationRequest.operation:type_name -> kring.v1.Operation
-	4,  // 7: kring.v1.StartOperationResponse.operation:type_name -> kring.v1.Operation
-	9,  // 8: kring.v1.StartOperationResponse.plan:type_name -> kring.v1.OperationPlan
-	11, // 9: kring.v1.OperationPlan.nodes:type_name -> kring.v1.NodeBalance
-	13, // 10: kring.v1.OperationPlan.moves:type_name -> kring.v1.PlannedMove
-	10, // 11: kring.v1.OperationPlan.verdict:type_name -> kring.v1.Verdict
-	12, // 12: kring.v1.NodeBalance.bytes:type_name -> kring.v1.NodeBytes
-	12, // 13: kring.v1.NodeBalance.disk_used:type_name -> kring.v1.NodeBytes
-	12, // 14: kring.v1.NodeBalance.disk_free:type_name -> kring.v1.NodeBytes
-	1,  // 15: kring.v1.ChangeOperationRequest.state:type_name -> kring.v1.OperationState
-	4,  // 16: kring.v1.ChangeOperationResponse.operation:type_name -> kring.v1.Operation
-	6,  // 17: kring.v1.ListOperationsResponse.operations:type_name -> kring.v1.OperationProgress
-	19, // 18: kring.v1.Rebalance.guard:type_name -> kring.v1.Guard
-	18, // 19: kring.v1.SetRebalanceRequest.rebalance:type_name -> kring.v1.Rebalance
-	18, // 20: kring.v1.SetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
-	18, // 21: kring.v1.GetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
-	24, // 22: kring.v1.GetRebalanceResponse.transfers:type_name -> kring.v1.Transfer
-	25, // 23: kring.v1.GetRebalanceResponse.clients:type_name -> kring.v1.ClientLatency
-	11, // 24: kring.v1.GetRebalanceResponse.nodes:type_name -> kring.v1.NodeBalance
-	18, // 25: kring.v1.GetRebalanceResponse.chosen:type_name -> kring.v1.Rebalance
-	31, // 26: kring.v1.Transfer.account:type_name -> kring.v1.MoveAccount
-	28, // 27: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
-	2,  // 28: kring.v1.Event.type:type_name -> kring.v1.Event.Type
-	37, // 29: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
-	3,  // 30: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
-	38, // 31: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
-	38, // 32: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
-	7,  // 33: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
-	14, // 34: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
-	16, // 35: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
-	20, // 36: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
-	33, // 37: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
-	39, // 38: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
-	35, // 39: kring.v1.OperationsService.SetPrimaryZones:input_type -> kring.v1.SetPrimaryZonesRequest
-	22, // 40: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
-	26, // 41: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
-	8,  // 42: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
-	15, // 43: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
-	17, // 44: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
-	21, // 45: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
-	34, // 46: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
-	40, // 47: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
-	36, // 48: kring.v1.OperationsService.SetPrimaryZones:output_type -> kring.v1.SetPrimaryZonesResponse
-	23, // 49: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
-	27, // 50: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
-	42, // [42:51] is the sub-list for method output_type
-	33, // [33:42] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	7,  // 2: kring.v1.Operation.moved:type_name -> kring.v1.Amount
+	7,  // 3: kring.v1.Operation.minimum:type_name -> kring.v1.Amount
+	7,  // 4: kring.v1.Operation.held_before:type_name -> kring.v1.Amount
+	5,  // 5: kring.v1.Operation.clients:type_name -> kring.v1.ClientImpact
+	6,  // 6: kring.v1.ClientImpact.periods:type_name -> kring.v1.ClientPeriod
+	34, // 7: kring.v1.ClientPeriod.latencies:type_name -> kring.v1.LatencyCounts
+	4,  // 8: kring.v1.OperationProgress.operation:type_name -> kring.v1.Operation
+	4,  // 9: kring.v1.StartOperationRequest.operation:type_name -> kring.v1.Operation
+	4,  // 10: kring.v1.StartOperationResponse.operation:type_name -> kring.v1.Operation
+	11, // 11: kring.v1.StartOperationResponse.plan:type_name -> kring.v1.OperationPlan
+	13, // 12: kring.v1.OperationPlan.nodes:type_name -> kring.v1.NodeBalance
+	15, // 13: kring.v1.OperationPlan.moves:type_name -> kring.v1.PlannedMove
+	12, // 14: kring.v1.OperationPlan.verdict:type_name -> kring.v1.Verdict
+	14, // 15: kring.v1.NodeBalance.bytes:type_name -> kring.v1.NodeBytes
+	14, // 16: kring.v1.NodeBalance.disk_used:type_name -> kring.v1.NodeBytes
+	14, // 17: kring.v1.NodeBalance.disk_free:type_name -> kring.v1.NodeBytes
+	1,  // 18: kring.v1.ChangeOperationRequest.state:type_name -> kring.v1.OperationState
+	4,  // 19: kring.v1.ChangeOperationResponse.operation:type_name -> kring.v1.Operation
+	8,  // 20: kring.v1.ListOperationsResponse.operations:type_name -> kring.v1.OperationProgress
+	21, // 21: kring.v1.Rebalance.guard:type_name -> kring.v1.Guard
+	20, // 22: kring.v1.SetRebalanceRequest.rebalance:type_name -> kring.v1.Rebalance
+	20, // 23: kring.v1.SetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
+	20, // 24: kring.v1.GetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
+	26, // 25: kring.v1.GetRebalanceResponse.transfers:type_name -> kring.v1.Transfer
+	27, // 26: kring.v1.GetRebalanceResponse.clients:type_name -> kring.v1.ClientLatency
+	13, // 27: kring.v1.GetRebalanceResponse.nodes:type_name -> kring.v1.NodeBalance
+	20, // 28: kring.v1.GetRebalanceResponse.chosen:type_name -> kring.v1.Rebalance
+	33, // 29: kring.v1.Transfer.account:type_name -> kring.v1.MoveAccount
+	30, // 30: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
+	2,  // 31: kring.v1.Event.type:type_name -> kring.v1.Event.Type
+	39, // 32: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
+	3,  // 33: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
+	40, // 34: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
+	40, // 35: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
+	9,  // 36: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
+	16, // 37: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
+	18, // 38: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
+	22, // 39: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
+	35, // 40: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
+	41, // 41: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
+	37, // 42: kring.v1.OperationsService.SetPrimaryZones:input_type -> kring.v1.SetPrimaryZonesRequest
+	24, // 43: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
+	28, // 44: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
+	10, // 45: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
+	17, // 46: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
+	19, // 47: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
+	23, // 48: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
+	36, // 49: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
+	42, // 50: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
+	38, // 51: kring.v1.OperationsService.SetPrimaryZones:output_type -> kring.v1.SetPrimaryZonesResponse
+	25, // 52: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
+	29, // 53: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
+	45, // [45:54] is the sub-list for method output_type
+	36, // [36:45] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_operations_proto_init() }
@@ -3209,7 +3382,7 @@ func file_kring_v1_operations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_operations_proto_rawDesc), len(file_kring_v1_operations_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   33,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -247,8 +247,8 @@ func TestWaitShowsHowFarItIs(t *testing.T) {
 	require.Equal(t, "drain n3: done after 1m30s\n", out)
 	lines := strings.Split(strings.TrimSpace(errs), "\n")
 	require.Equal(t, "drain n3    0%, 0 of 10 copies, 1.0 MiB/s, 10s left, no leader (503 unavailable)", lines[0])
-	require.Equal(t, "drain n3  100%, 10 of 10 copies, done", lines[len(lines)-1])
-	require.LessOrEqual(t, len(lines), 3, "lines only now and then")
+	require.Equal(t, "drain n3  100%, 10 of 10 copies, done", lines[len(lines)-2])
+	require.LessOrEqual(t, len(lines), 4, "lines only now and then")
 
 	f, addr = fakeGateway(t)
 	f.left, f.ends = 0, "canceled"
@@ -312,7 +312,7 @@ func TestOperationsAndLimits(t *testing.T) {
 }
 
 func TestRebalanceSaysWhatLimitsTheMoves(t *testing.T) {
-	r := &api.Rebalance{MovesLeft: 3, GuardShare: 0.7, GuardMicros: 6200}
+	r := &api.Rebalance{MovesLeft: 3, GuardShare: 0.7, GuardMicros: 6200, Transfers: make([]api.Transfer, 1)}
 	printed := func() string {
 		var b strings.Builder
 		require.NoError(t, printRebalance(&b, r))

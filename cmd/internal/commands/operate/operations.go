@@ -26,7 +26,10 @@ var operationsHelp = fmt.Sprintf(`List the running operations and the newest %d 
 together share one line. With ID, show only that one.
 
 DONE is the share of the bytes that has moved. For a finished operation, MOVED shows what it moved. MINIMUM shows what
-an ideal plan moves, and how long that takes if all nodes send at the rate limit.`,
+an ideal plan moves, and how long that takes if all nodes send at the rate limit.
+
+A second table shows what clients saw in the 10 s before each operation, during it, and in the 10 s after it. ? stands
+for what was not measured. An operation without requests has no line there.`,
 	state.MaxEndedOperations)
 
 func newOperations() *cobra.Command {
@@ -59,10 +62,17 @@ func printOperations(w io.Writer, v *api.Operations) error {
 		return err
 	}
 	var rows [][]string
-	for _, op := range v.Changes() {
+	changes := v.Changes()
+	for _, op := range changes {
 		rows = append(rows, operationRow(&op))
 	}
-	return output.WriteTable(w, []string{"ID", "OPERATION", "STATE", "MOVED", "LEFT", "RATE", "ETA", "DONE", "MINIMUM", "STARTED", "MESSAGE"}, rows)
+	head := []string{
+		"ID", "OPERATION", "STATE", "MOVED", "LEFT", "RATE", "ETA", "DONE", "MINIMUM", "STARTED", "MESSAGE",
+	}
+	if err := output.WriteTable(w, head, rows); err != nil {
+		return err
+	}
+	return printImpacts(w, changes)
 }
 
 func operationRow(op *api.Operation) []string {
@@ -152,7 +162,7 @@ func printOperation(w io.Writer, format string, op *api.Operation) error {
 	if format == output.JSON {
 		return writeOperation(w, op)
 	}
-	_, err := fmt.Fprintf(w, "operation %d, %s: %s\n", op.ID, operationText(&op.OperationRequest), stateText(op))
+	_, err := fmt.Fprintf(w, "operation %d, %s: %s\n", op.ID, operationText(&op.OperationRequest), outcomeText(op))
 	return err
 }
 

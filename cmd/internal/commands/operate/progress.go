@@ -33,8 +33,16 @@ func durationText(d time.Duration) string {
 	return text
 }
 
-// stateText returns the state of an operation with its message.
+// stateText returns the summary of an operation: its outcome and, if clients sent requests, a line for each period.
 func stateText(op *api.Operation) string {
+	if !hasRequests(op.Clients) {
+		return outcomeText(op)
+	}
+	return outcomeText(op) + "\n" + impactText(op.Clients)
+}
+
+// outcomeText returns the state of an operation with its message.
+func outcomeText(op *api.Operation) string {
 	text := op.State
 	if op.Ended != nil && op.State == "done" {
 		text += " after " + durationText(op.Ended.Sub(op.Started))
@@ -89,8 +97,12 @@ func (f *operateFlags) awaitOperation(ctx context.Context, cmd *cobra.Command, c
 		}
 		if op.Ended != nil {
 			b.end()
+			op = awaitImpact(ctx, c, op)
+			if op.State != "done" || !hasRequests(op.Clients) { // otherwise the summary has it
+				fmt.Fprintln(b.w, impactText(op.Clients))
+			}
 			if op.State != "done" {
-				return nil, fmt.Errorf("%s: %s", operationText(&op.OperationRequest), stateText(op))
+				return nil, fmt.Errorf("%s: %s", operationText(&op.OperationRequest), outcomeText(op))
 			}
 			return op, nil
 		}

@@ -20,7 +20,7 @@ import (
 )
 
 const rebalanceHelp = `Show the running moves, the remaining work, the limits, and the throttle, which slows moves down while client
-latency is high. For each node, show the copies now and after the plan.`
+latency is high. For each node, show its copies and primaries now, and after all planned moves.`
 
 func newRebalance() *cobra.Command {
 	var preview rebalancePreview
@@ -226,7 +226,10 @@ func printRebalance(w io.Writer, r *api.Rebalance) error {
 		if r.EtaMillis > 0 {
 			left += fmt.Sprintf(", %s left", durationText(time.Duration(r.EtaMillis)*time.Millisecond))
 		}
-		if r.LimitedBy == "" {
+		switch {
+		case len(r.WaitsFor) > 0:
+			left += "; waits for " + output.Escape(strings.Join(r.WaitsFor, ", "))
+		case r.LimitedBy == "" && len(r.Transfers) > 0:
 			left += fmt.Sprintf("; nodes may use %s of the rate", output.FinePercent(r.GuardShare))
 		}
 	}
