@@ -8,6 +8,7 @@ package impact
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -82,29 +83,39 @@ func (r *Recorder) Advance(operations []*kringv1.Operation, now, clusterNow time
 	}
 	r.pending, r.slotStart = counts{}, now
 	r.recent = append(r.recent[max(len(r.recent)+1-maxRecentSlots, 0):], newest)
-	knownSince := r.recent[0].endMillis - r.recent[0].duration.Milliseconds()
 
 	accounts := map[uint64]*account{}
 	for i, b := range boundsOf(operations) {
 		op := operations[i]
 		a := r.accounts[op.GetId()]
-		switch {
-		case isFinal(op.GetClients()):
-			continue
-		case a != nil:
+		if a == nil {
+			a = r.openAccount(op, b)
+		} else {
 			a.add(newest, b)
-		case op.GetClients() == nil && b[numPeriods] < knownSince:
-			continue // it was never measured
-		default:
-			a = newAccount(op.GetClients(), b, knownSince)
-			for _, s := range r.recent {
-				a.add(s, b)
-			}
 		}
-		accounts[op.GetId()] = a
+		if a != nil && !isFinal(op.GetClients()) {
+			accounts[op.GetId()] = a
+		}
 	}
 	r.accounts = accounts
 	return true
+}
+
+// openAccount returns the stored figures of op together with the recent slots, or nil if there is nothing to add. The
+// caller must hold mu.
+func (r *Recorder) openAccount(op *kringv1.Operation, b bounds) *account {
+	knownSince := int64(math.MaxInt64)
+	if len(r.recent) > 0 {
+		knownSince = r.recent[0].endMillis - r.recent[0].duration.Milliseconds()
+	}
+	if isFinal(op.GetClients()) || op.GetClients() == nil && b[numPeriods] < knownSince {
+		return nil
+	}
+	a := newAccount(op.GetClients(), b, knownSince)
+	for _, s := range r.recent {
+		a.add(s, b)
+	}
+	return a
 }
 
 // Store passes the figures that are due to propose, if there are any. If that fails, they stay due. Only the goroutine
@@ -144,11 +155,11 @@ func (r *Recorder) WithFigures(op *kringv1.Operation) *kringv1.Operation {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a := r.accounts[op.GetId()]
-	if a == nil && (op.GetClients() == nil || isFinal(op.GetClients())) {
-		return op
+	if a == nil { // the operation or the leader is newer than the last slot
+		a = r.openAccount(op, boundsOf([]*kringv1.Operation{op})[0])
 	}
-	if a == nil { // an earlier leader has stored them, and this one has yet to continue
-		a = newAccount(op.GetClients(), bounds{}, 0)
+	if a == nil {
+		return op
 	}
 	shown := proto.CloneOf(op)
 	shown.Clients = a.impact(false)

@@ -90,6 +90,7 @@ func TestThreePeriods(t *testing.T) {
 	c.run(t, time.Minute, traffic(9000, 900_000, 1)) // too long ago to count
 	c.run(t, 10*time.Second, traffic(1000, 2000, 0))
 	op := c.start(state.OpRemove)
+	requirePeriod(t, c.periods(op)[0], 1000, 2000, 0, false)
 	c.run(t, 30*time.Second, traffic(400, 80_000, 1))
 	require.Len(t, c.periods(op), 2)
 	c.end(op)

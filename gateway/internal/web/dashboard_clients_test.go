@@ -11,10 +11,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/browser"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 func TestPageShowsOnlyThePresentCluster(t *testing.T) {
@@ -70,22 +72,33 @@ func drawChanged(p *browser.Page, change, into, part, measure string) (result st
 	return result
 }
 
-func TestPageComparesWithTheSecondsBeforeAChange(t *testing.T) {
+func TestPageShowsWhatClientsSaw(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
+	calm := &kringv1.ClientPeriod{MeasuredMillis: 10_000, Requests: 51_200, P99Micros: 2000}
+	bad := &kringv1.ClientPeriod{MeasuredMillis: 2000, Requests: 1800, P99Micros: 32_000, Failed: 3200, Partial: true}
+	drain, unmeasured := drainOfN3(), drainOfN3()
+	drain.Id, drain.Clients = 2, &kringv1.ClientImpact{Periods: []*kringv1.ClientPeriod{calm, bad}}
+	h.control.operations = []*kringv1.Operation{drain}
+	text := func(selector string) string { return strings.Join(strings.Fields(p.Text(selector)), " ") }
+	const figures = "Clients before 5,120/s, p99 2.0 ms, 0 failed during 900/s, p99 32 ms, 3,200 or more failed"
 	p.Navigate("http://" + h.address)
-	p.UntilText("#change", "Clients")
-	line := func(change string) string {
-		return drawChanged(p, change, "change", "present({})", "into.querySelector('.clients').textContent")
+	p.UntilText("#change", "during")
+	require.Equal(t, figures+" now 5,120 requests/s, p99 4.1 ms, no errors", text("#change .impact"))
+
+	h.control.mu.Lock()
+	ended := proto.CloneOf(drain)
+	h.control.operations = []*kringv1.Operation{ended, unmeasured}
+	for _, op := range h.control.operations {
+		op.State, op.EndedUnixMillis = kringv1.OperationState_OPERATION_STATE_DONE, twinStarted+9000
 	}
-	require.Contains(t, line(`
-		const began = Date.now(), point = (ago, p99) => ({ at: began - 1000 * ago, known: true, p99 })
-		const open = (id, kind, ago) => ({ id, kind, state: 'running',
-			started: new Date(began - 1000 * ago).toISOString() })
-		state.hour = [55, 45, 35, 25, 15].map(ago => point(ago, 90000)) // a bulk load
-		state.history = [point(1, 2000), point(-1, 7000)]
-		state.operations = [open(902, 'join', 0), open(901, 'drain', 20)]`), "(2.0 ms before)")
-	require.Equal(t, "Clients: not known yet", line(`state.rebalance.clients = { unknown: true }`))
+	h.control.mu.Unlock()
+	p.Click("Activity")
+	p.UntilText("#panel", "Clients: not known")
+	require.Equal(t, figures+" after not known", text("#panel .impact"))
+	require.Empty(t, p.Audit())
+	require.Equal(t, "Clients: not known yet", drawChanged(p, `state.rebalance.clients = { unknown: true }`,
+		"change", "present({})", "into.querySelector('.clients').textContent"))
 }
 
 func TestPageShowsWhatIsNotKnown(t *testing.T) {

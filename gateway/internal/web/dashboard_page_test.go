@@ -129,6 +129,32 @@ func TestPageTellsWhatHappens(t *testing.T) {
 			"Balanced, with 1 cooled partition", "primary of fewer others",
 		},
 		{"groups", `s.members.nodes.forEach((n, i) => { n.group = i + 1 })`, "4 partitions on 3 nodes in 3 groups", "within one group"},
+		{
+			"weight", `run('set_weight', 'n3', 4, 3)`,
+			"Copies move for the change of weight of n3", "4 of 12 copies move.",
+		},
+		{
+			"paused weight", `run('set_weight', 'n3', 4, 3); s.operations[0].state = 'paused'`,
+			"The change of weight is paused", "3 copies still to move. Reads",
+		},
+		{
+			"pausing", `run('drain', 'n3', 4, 3); const [o] = s.operations; o.state = 'paused'
+				o.progress.copies_moving = 2`,
+			"The drain is paused", "2 moves in progress still finish.",
+		},
+		{
+			"undone", `undo('remove', 60000); s.rebalance.moves_left = 2`,
+			"The removal of n3 was undone", "2 copies still to move",
+		},
+		{"undone at once", `undo('set_zone', 1000)`, "The change of zone of n3 was undone", "No copy needs to move"},
+		{
+			"undone long ago", `undo('remove', 60000); s.rebalance.moves_left = 2; s.hour = [{ at: now, moving: 0 }]`,
+			"Evening out the load", "2 copies still to move",
+		},
+		{
+			"moves wait", `s.rebalance.moves_left = 2; s.rebalance.waits_for = ['n4']`,
+			"Moves wait for n4", "2 copies still to move",
+		},
 		{"levelling", `s.rebalance.moves_left = 1`, "Evening out the load", "1 copy still to move."},
 	} {
 		var told struct{ Title, Text string }
@@ -138,6 +164,9 @@ func TestPageTellsWhatHappens(t *testing.T) {
 				cluster: { health: 'healthy', partitions: {}, settings: { out_after_ms: 30000, min_in_sync: 2 } },
 				members: { nodes: ['n1', 'n2', 'n3'].map(node) }, rebalance: { settings: {}, moves_left: 0 } }
 			let silent = false
+			s.hour = []
+			const undo = (kind, ago) => s.operations.push({ kind, node: 'n3', state: 'canceled',
+				ended: new Date(now - ago).toISOString() })
 			const down = (name, ago) => Object.assign(s.members.nodes.find(n => n.node === name), { state: 'down', label: 'down', report: { state_since: new Date(now - ago) } })
 			const more = name => { s.table.nodes.push(name); s.members.nodes.push(node(name)) }
 			const run = (kind, node, copies_total, copies_left) => s.operations.push({ kind, node, copies_total, state: 'running', progress: { copies_left } })

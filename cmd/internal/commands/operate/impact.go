@@ -41,14 +41,23 @@ func isIdle(impact *api.ClientImpact) bool {
 	return !hasRequests(impact) && impact != nil && impact.During != nil && !impact.During.Partial
 }
 
-// awaitImpact returns an operation that has ended, once it has figures of the time after it. It does not wait if there
-// are no clients. The outcome is known already, so after an error or a timeout it returns the figures that it has.
+// expectsFigures reports whether the summary of an operation that has just ended is worth a short wait. Without
+// clients, the time after it is of no interest.
+func expectsFigures(impact *api.ClientImpact) bool {
+	if hasRequests(impact) {
+		return impact.After == nil || impact.After.MeasuredMillis < minAfterMillis
+	}
+	return impact != nil && impact.During == nil
+}
+
+// awaitImpact returns an operation that has ended with the figures for its summary. The outcome is known already, so
+// after an error or a timeout it returns the figures that it has.
 func awaitImpact(ctx context.Context, c *rest.Client, op *api.Operation) *api.Operation {
 	ctx, cancel := context.WithTimeout(ctx, impactTimeout)
 	defer cancel()
 	ticker := time.NewTicker(cli.RedrawInterval)
 	defer ticker.Stop()
-	for hasRequests(op.Clients) && (op.Clients.After == nil || op.Clients.After.MeasuredMillis < minAfterMillis) {
+	for expectsFigures(op.Clients) {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():

@@ -7,7 +7,7 @@ export const isOpen = change => change.state === 'running' || change.state === '
 // changes lists the operations, newest first, with one entry for nodes that join together.
 /** @param {import('./feed.js').State} state @returns {Change[]} */
 export const changes = ({ operations }) => (operations ?? []).filter(o => !o.part_of).map(({ together, ...o }) => (together
-  ? { id: o.id, kind: o.kind, node: o.node, started: o.started, ...together, ids: together.operations }
+  ? { id: o.id, kind: o.kind, node: o.node, started: o.started, clients: o.clients, ...together, ids: together.operations }
   : { ...o, nodes: o.nodes ?? (o.node ? [o.node] : []), ids: [o.id ?? 0] }))
 
 export const running = state => changes(state).filter(isOpen)

@@ -17,7 +17,7 @@ import { extraRoom } from './names.js'
 import { figures, nodes } from './nodes.js'
 import { bar, button, focusOn, zoneOf } from './parts.js'
 import { locate } from './place.js'
-import { ask, begin, newPlan, planForm } from './plan.js'
+import { begin, newPlan, planForm } from './plan.js'
 import { NOWHERE, Ring } from './ring.js'
 import { account, signInForm } from './sign-in.js'
 import { compare, lacksCopies, lag, stoppedOf, story } from './story.js'
@@ -71,26 +71,28 @@ function lookUp(key) {
 }
 const changeForm = change => set({ form: { ...view.form, ...change } })
 
-function plan(kind, node) {
-  openForm(newPlan(kind, node))
-  replan()
+const plan = (kind, node) => openForm(newPlan(kind, node))
+
+// showChange brings the progress into the window. On a phone, it is far from the buttons that start a change.
+function showChange() {
+  focusOn('#change')
+  requestAnimationFrame(() => requestAnimationFrame(() => element('change').scrollIntoView({ block: phone.matches ? 'center' : 'nearest' })))
 }
-function replan() {
-  const { form } = view, { key } = form
-  ask(form, result => { if (view.form?.key === key && view.form.weight === form.weight) changeForm(result) })
-}
+
 async function confirm() {
-  changeForm({ busy: true })
-  try {
-    await begin(view.form)
-    closeForm()
-    rests = pointer
-    select('') // the ring shows the move
-  } catch (e) { changeForm({ busy: false, error: e.message }) }
+  const { form } = view, starting = begin(form)
+  paint()
+  const started = await starting
+  if (view.form !== form) return set({ error: form.failure }) // the viewer has gone to another view
+  if (!started) return paint()
+  set({ form: null })
+  rests = pointer
+  select('') // the ring shows the move
+  showChange()
 }
 
 const attempt = request => request.then(() => set({ error: '' }), e => set({ error: e.message }))
-const add = () => (state.cluster?.dev ? attempt(addNode()) : openForm({ name: freeName(), address: '' }))
+const add = () => (state.cluster?.dev ? attempt(addNode().then(showChange)) : openForm({ name: freeName(), address: '' }))
 const change = ({ ids }, verb) => attempt(Promise.all(ids.map(id => call('POST', `v1/operations/${id}/${verb}`))))
 const pauseAll = paused => attempt(call('PUT', 'v1/cluster/rebalance', { ...(state.rebalance?.chosen ?? state.rebalance?.settings), paused }))
 
@@ -172,7 +174,7 @@ function panel() {
   if (state.locked) return signInForm()
   if (!state.answered) return null // the views would ask for data that may need a token
   if (form?.signIn) return signInForm(closeForm)
-  if (form?.kind) return planForm(form, { close: closeForm, confirm, change: c => { changeForm({ ...c, plan: null }); replan() } })
+  if (form?.kind) return planForm(form, { close: closeForm, confirm, changed: paint })
   if (form) return joinForm(form, { close: closeForm, change: changeForm })
   if (tab === 'activity') return [hour(), operations({ change }), busy({ changed: paint, point: lookUp }), events()]
   if (tab === 'keys') return keys({ changed: paint, point: lookUp })
@@ -252,7 +254,7 @@ addEventListener('keydown', e => {
   if (e.key === 'Escape') {
     input('key').value = ''
     set({ key: '', partition: -1, node: '', modulo: false, point: null })
-    if (view.form) closeForm()
+    if (view.form && !view.form.busy) closeForm()
   }
   if (e.target instanceof Element && e.target.closest('input, textarea') || e.metaKey || e.ctrlKey || e.altKey) return
   if (e.key === '/') { e.preventDefault(); element('key').focus() }

@@ -3,21 +3,21 @@
 import { h } from './dom.js'
 import { call } from './feed.js'
 import { button, dot } from './parts.js'
-import { bytes, nameOf, short, visible } from './text.js'
+import { bytes, list as and, nameOf, short, visible } from './text.js'
 
 const EVERY = 5000 // ms
 const MOST = 5
 
-const NONE = { clients: [], prefixes: [], keys: [], partitions: [] }
+const NONE = { clients: [], prefixes: [], keys: [], partitions: [], silent_nodes: [] }
 
-/** @type {Omit<Api['Busy'], 'silent_nodes'> & {problem: string, heard: boolean, asking: boolean, asked: number}} */
+/** @type {Api['Busy'] & {problem: string, heard: boolean, asking: boolean, asked: number}} */
 const known = { ...NONE, problem: '', heard: false, asking: false, asked: -Infinity }
 
 async function ask(changed) {
   known.asking = true
   known.asked = performance.now()
   try {
-    Object.assign(known, await call('GET', 'v1/cluster/busy'), { problem: '' })
+    Object.assign(known, NONE, await call('GET', 'v1/cluster/busy'), { problem: '' })
   } catch (e) { Object.assign(known, NONE, { problem: e.message }) }
   known.heard = true
   known.asking = false
@@ -41,8 +41,11 @@ export function busy({ changed, point }) {
     ...known.keys.slice(0, MOST).map(k => h('li', { key: `k ${k.key ?? ''} ${k.key_base64 ?? ''}` }, dot(k.node), name(k), rate(k))),
     ...known.partitions.slice(0, MOST).map(p => h('li', { key: `p ${p.partition} ${p.node}` }, dot(p.node), h('span', {}, `Partition ${p.partition}`), rate(p))),
   ]
+  const silent = (known.silent_nodes ?? []).map(n => n.node)
+  const remark = known.problem || (silent.length ? `Not known for ${and(silent)}, from which no answer came.` : !known.heard ? 'Asking the nodes.'
+    : !hot.length && 'No key or partition stands out.')
   return h('section', { class: 'card busy' }, h('header', {}, h('h2', {}, 'Who causes the load')),
     list('Clients', known.clients.slice(0, MOST).map(c => named(visible(c.client), c))),
     list('Prefixes', known.prefixes.slice(0, MOST).map(p => named(nameOf({ key: p.prefix, key_base64: p.prefix_base64 }), p))),
-    list('Keys and partitions', hot) || h('p', { class: 'muted' }, known.problem || (known.heard ? 'No key or partition stands out.' : 'Asking the nodes.')))
+    list('Keys and partitions', hot), remark && h('p', { class: 'muted' }, remark))
 }

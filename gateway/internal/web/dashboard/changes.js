@@ -3,6 +3,7 @@
 import { changes, isOpen, labelOf, left, running } from './account.js'
 import { h } from './dom.js'
 import { knownClients, state } from './feed.js'
+import { hasImpact, impact } from './impact.js'
 import { bar, button, dot } from './parts.js'
 import { bytes, count, latency, list, moment, number, percent, short, span } from './text.js'
 
@@ -29,48 +30,37 @@ const joined = (...parts) => parts.filter(Boolean).join(' · ')
 export function present({ change, pauseAll }) {
   const open = running(state), r = state.rebalance, paused = r?.settings.paused, last = changes(state)[0]
   const pause = (paused || open.length > 1 || !open.length && Boolean(r?.moves_left)) && button(paused ? 'Resume all moves' : 'Pause all moves', () => pauseAll(!paused))
-  const limit = !r ? '' : paused ? 'All moves except re-replication are paused.' : r.limited_by ? `Limited by ${r.limited_by}`
-    : r.moves_left > 0 && r.guard_share < 1 ? `Moves use ${percent(r.guard_share)} of their rate, to keep client latency low.` : ''
+  const finishing = r?.transfers.some(t => t.reason !== 'repair') ? ' Moves in progress still finish.' : ''
+  const limit = !r ? '' : paused ? `All moves except re-replication are paused.${finishing}` : r.limited_by ? `Limited by ${r.limited_by}`
+    : r.transfers.length > 0 && !r.waits_for && r.guard_share < 1 ? `Moves use ${percent(r.guard_share)} of their rate, to keep client latency low.` : ''
   const unordered = r?.moves_left ? h('li', { key: 'moves' }, h('p', {}, h('span', {}, h('b', {}, count(r.moves_left, 'copy', 'copies')), ' to move'),
-    h('span', { class: 'eta' }, remaining(r.eta_ms)), pause), h('p', { class: 'progress' }, joined(`${bytes(r.bytes_left)} left`, rate(r.bytes_per_second))))
+    h('span', { class: 'eta' }, r.waits_for ? `waits for ${list(r.waits_for)}` : remaining(r.eta_ms)), pause), h('p', { class: 'progress' }, joined(`${bytes(r.bytes_left)} left`, rate(r.bytes_per_second))))
     : h('li', { key: 'rest' }, h('p', {}, h('span', {}, h('b', {}, r ? 'No copies move' : 'Moves are not known')), pause),
-      last && h('p', { class: 'progress' }, h('span', {}, 'Last change: ', subject(last), `, ${ending(last)}`)))
+      last && h('p', { class: 'progress' }, h('span', {}, 'Last change: ', subject(last), `, ${ending(last)}`)),
+      last && hasImpact(last) && impact(last))
+  const compared = open.length > 0 && hasImpact(open[0]) // its figures then stand beside the present ones
   return [h('ul', {}, open.length ? open.slice(0, MOST).map(c => operation(c, change)) : unordered),
     open.length > MOST && h('a', { href: '#/activity' }, `${open.length - MOST} more`),
-    h('p', { class: 'limit' }, h('span', {}, limit), open.length > 0 && pause), r && clients(open)]
+    h('p', { class: 'limit' }, h('span', {}, limit), open.length > 0 && pause),
+    compared ? impact(open[0], clients()) : r && h('p', { class: 'clients' }, h('b', {}, 'Clients: '), clients())]
 }
 
-const RECENT = 15e3 // ms; the last hour has a point for every 10 s
-let baseline = { id: 0, p99: 0 }
-
-// p99Before returns the p99 of the last seconds before a change, or 0. It keeps that figure while the change lasts,
-// because the page forgets single seconds.
-/** @param {import('./account.js').Change} c */
-function p99Before({ id = 0, started = '' }) {
-  if (baseline.id !== id || !baseline.p99) {
-    const began = Date.parse(started), earlier = p => p.known !== false && p.at <= began && p.at > began - RECENT
-    baseline = { id, p99: (state.history.findLast(earlier) ?? state.hour.findLast(earlier))?.p99 ?? 0 }
-  }
-  return baseline.p99
-}
-
-// clients sets the latency beside that before the newest open change.
-function clients(open) {
-  const line = text => h('p', { class: 'clients' }, h('b', {}, 'Clients: '), text), now = knownClients()
-  if (!now) return line('not known yet')
+// clients has the figures of the last seconds.
+function clients() {
+  const now = knownClients()
+  if (!now) return 'not known yet'
   const { requests_per_second: requests, p99_us: p99, errors_per_second: errors } = now
-  if (!requests && !errors) return line('no requests')
-  const newest = open.reduce((a, b) => (b.id > a.id ? b : a), open[0]), before = newest && p99Before(newest)
-  return line([`${short(requests)} requests/s, `,
-    p99 > 0 && `p99 ${latency(p99)}${before ? ` (${latency(before)} before)` : ''}, `,
-    errors > 0 ? h('em', { class: 'down' }, `${short(Math.ceil(errors))} errors/s`) : 'no errors'])
+  if (!requests && !errors) return 'no requests'
+  return [`${short(requests)} requests/s, `,
+    p99 > 0 && `p99 ${latency(p99)}, `,
+    errors > 0 ? h('em', { class: 'down' }, `${short(Math.ceil(errors))} errors/s`) : 'no errors']
 }
 
 // operations lists the newest ones.
 export function operations({ change }) {
   const listed = changes(state).slice(0, 50)
   return h('section', { key: 'operations', class: 'card operations' }, h('header', {}, h('h2', {}, 'Operations')),
-    !listed.length && h('p', { class: 'muted' }, state.operations ? 'None yet. Add a node to start one.' : 'Not known.'), h('ul', {}, listed.map(c => operation(c, change))))
+    !listed.length && h('p', { class: 'muted' }, state.operations ? 'None yet. Add a node to start one.' : 'Not known.'), h('ul', {}, listed.map(c => operation(c, change, impact(c)))))
 }
 
 /** @param {import('./account.js').Change} c */
@@ -82,12 +72,12 @@ function subject(c) {
 
 /** @param {import('./account.js').Change} c */
 const ending = ({ state: is, moved, ended, started }) => joined(`${ends[is ?? ''] ?? ''}${moment(ended ?? started)}`,
-  moved?.copies && `${count(moved.copies, 'copy', 'copies')} (${bytes(moved.bytes)}) in ${span(moved.duration_ms ?? 0)}`)
+  moved && (moved.copies ? `${count(moved.copies, 'copy', 'copies')} (${bytes(moved.bytes)}) in ${span(moved.duration_ms ?? 0)}` : 'nothing has moved'))
 
-/** @param {import('./account.js').Change} c */
-function operation(c, change) {
+/** @param {import('./account.js').Change} c @param {any} [figures] its effect on clients */
+function operation(c, change, figures) {
   if (!isOpen(c)) return h('li', { key: c.id }, h('p', {}, h('span', {}, subject(c)), h('span', { class: 'muted' }, ending(c))),
-    c.state === 'failed' && c.message && h('p', { class: 'muted' }, c.message))
+    c.state === 'failed' && c.message && h('p', { class: 'muted' }, c.message), figures)
   const paused = c.state === 'paused', name = ` ${c.kind} of ${list(c.nodes) || 'the cluster'}`, { percent: done = 0, eta_ms: eta, bytes_per_second: speed } = c.progress ?? {}
   return h('li', { key: c.id, class: c.state },
     h('p', {}, h('span', {}, subject(c)), h('span', { class: 'eta' }, labelOf(c) === 'running' ? remaining(eta) : labelOf(c)),
@@ -96,7 +86,7 @@ function operation(c, change) {
     h('p', { class: 'progress' }, bar(done / 100),
       h('span', {}, !c.copies_total ? 'planning' : joined(`${done}% of the data`,
         `${number(c.copies_total - left(c))} of ${number(c.copies_total)} copies`, rate(speed)))),
-    c.message && !state.rebalance?.settings.paused && h('p', { class: 'obstacle' }, c.message))
+    c.message && !state.rebalance?.settings.paused && h('p', { class: 'obstacle' }, c.message), figures)
 }
 
 // events lists the newest first: a few without single steps, or all that the page keeps.

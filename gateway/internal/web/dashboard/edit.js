@@ -2,6 +2,7 @@
 
 import { h } from './dom.js'
 import { call } from './feed.js'
+import { reasonOf } from './outage.js'
 import { button, literal } from './parts.js'
 import { count } from './text.js'
 
@@ -10,7 +11,7 @@ const CHANGED = 'the key has changed since you opened it.'
 
 /**
  * @typedef {{name: string, text: string, base64?: string, stored?: string}} Attribute  stored is the name that it had
- * @typedef {{busy?: boolean, error?: string, conflict?: boolean}} Progress
+ * @typedef {{busy?: boolean, error?: string, conflict?: boolean}} Progress  while it is busy, a form takes no input
  * @typedef {Progress & {name: string, text: string | undefined, type: string, ttl: string, attributes: Attribute[]}} Draft
  */
 
@@ -46,10 +47,11 @@ function attributesOf({ type, attributes }) {
     meta_base64: Object.fromEntries(given.flatMap(a => (a.base64 ? [[a.name, a.base64]] : []))) }
 }
 
-// write sends the line that makeLine returns. conflict is the error if its condition fails.
+// write sends the line that makeLine returns. conflict is the error if its condition fails. The key is then read again, because it
+// may also have gone.
 /** @param {Progress} form @param {() => Api['BatchLine']} makeLine */
 async function write(form, controls, conflict, makeLine) {
-  const { changed, done } = controls
+  const { changed, done, reread } = controls
   if (form.busy) return
   Object.assign(form, { busy: true, error: '' })
   changed()
@@ -57,9 +59,11 @@ async function write(form, controls, conflict, makeLine) {
     /** @type {Api['BatchAnswer']} */
     const { error, code, outcome } = await call('POST', 'v1/batch', makeLine())
     form.conflict ||= code === 'precondition_failed'
-    if (error) throw new Error(code === 'precondition_failed' ? conflict : error + (outcome === 'unknown' ? ' The change may have been made.' : ''))
+    if (code === 'precondition_failed' || code === 'not_found') await reread?.()
+    if (code === 'precondition_failed') throw new Error(conflict)
+    if (error) throw new Error(reasonOf({ code, message: error }) + (outcome === 'unknown' ? ' The change may have been made.' : ''))
   } catch (e) {
-    Object.assign(form, { busy: false, error: e.message })
+    Object.assign(form, { busy: false, error: reasonOf(e) })
     return changed()
   }
   done()
@@ -74,9 +78,21 @@ const unlessChanged = (form, anyway) => ({ ...target(form.base), if_version: any
 
 const input = (holder, name, props) => h('input', { value: holder[name], oninput: e => { holder[name] = e.target.value }, ...literal, ...props })
 const field = (label, control) => h('label', { key: label, class: 'field' }, h('span', {}, label), control)
-const frame = (key, form, { close }, fields, ...buttons) => h('div', { key, class: 'edit' }, fields,
-  form.error && h('p', { key: 'error', class: 'error', role: 'alert' }, form.error),
-  h('p', { key: 'actions', class: 'actions' }, button('Cancel', close, { id: key === 'delete' && 'cancel' }), buttons))
+const ttlField = (draft, id) => field('TTL', input(draft, 'ttl', { id, placeholder: 'optional: 90s, 1h30m, 7d' }))
+
+// frozen returns descriptions whose controls take no input. A field is read-only rather than disabled, so that it keeps the
+// keyboard: otherwise typed digits would change the view.
+const frozen = part => (Array.isArray(part) ? part.map(frozen) : !part?.tag ? part : { ...part, children: frozen(part.children),
+  props: { ...part.props, ...{ button: { disabled: true }, input: { readonly: true }, textarea: { readonly: true } }[part.tag] } })
+
+// frame shows no error about an earlier version of a key that has gone.
+function frame(key, form, { close, gone }, fields, ...buttons) {
+  const error = gone && form.error?.includes(CHANGED) ? 'Nothing was saved: the key no longer exists.' : form.error
+  const all = h('div', { key, class: 'edit', 'aria-busy': String(Boolean(form.busy)) }, fields,
+    error && h('p', { key: 'error', class: 'error', role: 'alert' }, error),
+    h('p', { key: 'actions', class: 'actions' }, button('Cancel', close, { id: key === 'delete' && 'cancel' }), buttons))
+  return form.busy ? frozen(all) : all
+}
 
 /** @param {Draft} draft */
 function valueFields(draft, id, changed) {
@@ -97,21 +113,25 @@ export function createForm(draft, controls) {
   const create = () => write(draft, controls, 'Nothing was saved: this key exists. Choose another name, or open the key to change it.',
     () => ({ key: draft.name, value: draft.text, ...attributesOf(draft), ttl: draft.ttl.trim() || undefined, if_absent: true }))
   return frame('create', draft, controls, [field('Key', input(draft, 'name', { id: 'name' })), valueFields(draft, { value: 'new-value', type: 'new-type' }, controls.changed),
-    field('TTL', input(draft, 'ttl', { id: 'new-ttl', placeholder: 'optional: 90s, 1h30m, 7d' }))],
-  button('Create', create, { class: 'main', disabled: draft.busy }))
+    ttlField(draft, 'new-ttl')],
+  button('Create', create, { class: 'main' }))
 }
 
 // editForm writes the whole key again, so it repeats all that the viewer has not changed. Without the TTL none, a permanent key
-// would get the default TTL of its prefix.
+// would get the default TTL of its prefix. A key that has gone can be created again, with the TTL that the viewer gives it.
 /** @param {Draft & {base: Api['Key']}} draft */
 export function editForm(draft, controls) {
-  const { base } = draft
-  const save = () => write(draft, controls, `Nothing was saved: ${CHANGED} Copy your text, and press Cancel to see the new value.`, () => ({
-    ...target(base), if_version: base.version, ...attributesOf(draft), content_encoding: base.content_encoding,
+  const { base } = draft, { gone } = controls
+  const content = () => ({
+    ...target(base), ...attributesOf(draft), content_encoding: base.content_encoding,
     value: draft.text?.replaceAll('\n', lineEnd(base.value)) ?? base.value, value_base64: base.value_base64,
-    expires: base.expires, ttl: base.expires ? undefined : 'none',
-  }))
-  return frame('edit', draft, controls, valueFields(draft, { value: 'draft', type: 'type' }, controls.changed), button('Save', save, { class: 'main', disabled: draft.busy }))
+  })
+  const save = () => write(draft, controls, `Nothing was saved: ${CHANGED} Copy your text, and press Cancel to see the new value.`,
+    () => ({ ...content(), if_version: base.version, expires: base.expires, ttl: base.expires ? undefined : 'none' }))
+  const create = () => write(draft, controls, 'Nothing was saved: another client has created the key. Copy your text, and press Cancel to see its value.',
+    () => ({ ...content(), if_absent: true, ttl: draft.ttl.trim() || undefined }))
+  return frame('edit', draft, controls, [valueFields(draft, { value: 'draft', type: 'type' }, controls.changed), gone && ttlField(draft, 'draft-ttl')],
+    gone ? button('Create it again', create, { key: 'create', class: 'main' }) : button('Save', save, { key: 'save', class: 'main' }))
 }
 
 /** @param {Progress & {base: Api['Key'], ttl: string}} form */
@@ -121,8 +141,8 @@ export function ttlForm(form, controls) {
   const set = () => touch(form.ttl.trim())
   return frame('ttl', form, controls,
     field('Expires in', input(form, 'ttl', { id: 'ttl', placeholder: '90s, 1h30m, 7d', onkeydown: e => { if (e.key === 'Enter' && !conflict) set() } })),
-    form.base.expires && button(`Remove TTL${anyway}`, () => touch('none'), { key: `remove${anyway}`, disabled: form.busy }),
-    button(`Set TTL${anyway}`, set, { key: `set${anyway}`, class: 'main', disabled: form.busy }))
+    form.base.expires && button(`Remove TTL${anyway}`, () => touch('none'), { key: `remove${anyway}` }),
+    button(`Set TTL${anyway}`, set, { key: `set${anyway}`, class: 'main' }))
 }
 
 /** @param {Progress & {base: Api['Key'], total?: number}} form */
@@ -130,5 +150,5 @@ export function deleteForm(form, controls) {
   const { conflict, total } = form
   const remove = () => write(form, controls, `Nothing was deleted: ${CHANGED}`, () => ({ op: 'delete', ...unlessChanged(form, conflict) }))
   return frame('delete', form, controls, h('p', {}, h('b', {}, `Delete this key${total ? ` and its ${count(total, 'element')}` : ''}?`), ' You cannot undo this.'),
-    button(conflict ? 'Delete anyway' : 'Delete', remove, { key: String(conflict), class: 'main danger', disabled: form.busy }))
+    button(conflict ? 'Delete anyway' : 'Delete', remove, { key: String(conflict), class: 'main danger' }))
 }

@@ -4,6 +4,7 @@
 export const STALE = 2500 // ms of silence, after which the page says that its data is old: the gateway sends something every second
 const RETRY = 1000        // ms before a stream that the browser has given up is opened again
 const REOPEN = 12000      // ms of silence before a stream is replaced that did not end
+const ANSWER = 15000      // ms for the answer to a call: more than the gateway's own timeouts, whose errors name the cause
 const KEPT = { history: 200, hour: 360, events: 500 }
 const POINT = 10000       // ms between two points of the last hour
 const NONE = []
@@ -145,8 +146,13 @@ function tally(table) {
 }
 
 // The token is kept for this tab only.
-let token = ''
-try { token = sessionStorage.kringToken ?? '' } catch { /* until the page is closed */ }
+function storedToken() {
+  try { return sessionStorage.kringToken ?? '' } catch { return '' } // it then lasts until the page is closed
+}
+let token = storedToken()
+
+// The Back button can bring back this page with all its data, after the viewer has signed out in a later one.
+addEventListener('pageshow', e => { if (e.persisted && token !== storedToken()) startOver() })
 
 let hasData = false // the gateway has answered a request with this token
 let refusedAt = ''  // the address at which it last refused a request for lack of rights
@@ -280,20 +286,20 @@ export async function watch(query, signal, news) {
   return 'ended'
 }
 
-// call sends a request. An error has the gateway's own words, and its code.
+// call sends a request. An error has the gateway's own words, its code, and the plan of a refused preview.
 export async function call(method, path, body, headers) {
-  const unanswered = 'This gateway does not answer.' + (method === 'GET' ? '' : ' It may have made the change: look before you try again.')
+  const unanswered = () => new Error((stale() || state.lost ? 'This gateway does not answer.' : 'The request got no answer.')
+    + (method === 'GET' || path.endsWith('dry_run=true') ? '' : ' It may have made the change: look before you try again.'))
   let answer
   try {
     answer = await request(path, {
-      method, body: body && JSON.stringify(body), headers: { Accept: 'application/json', ...headers }, signal: AbortSignal.timeout(10000),
+      method, body: body && JSON.stringify(body), headers: { Accept: 'application/json', ...headers }, signal: AbortSignal.timeout(ANSWER),
     })
   } catch {
-    if (state.locked) throw new Error(state.locked)
-    throw new Error(unanswered)
+    throw state.locked ? new Error(state.locked) : unanswered()
   }
   const content = await answer.json().catch(() => ({ broken: true }))
-  if (answer.ok && answer.status !== 204 && content.broken) throw new Error(unanswered)
-  if (!answer.ok) throw Object.assign(new Error(content.detail ?? `${answer.status} ${answer.statusText}`), { code: content.code })
+  if (answer.ok && answer.status !== 204 && content.broken) throw unanswered()
+  if (!answer.ok) throw Object.assign(new Error(content.detail ?? `${answer.status} ${answer.statusText}`), { code: content.code, plan: content.plan })
   return content
 }

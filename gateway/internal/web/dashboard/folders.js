@@ -46,6 +46,15 @@ export function readablePrefixes() {
 /** @param {Name} prefix */
 export const readableBelow = prefix => readablePrefixes().filter(p => bytesOf(p) !== bytesOf(prefix) && bytesOf(p).startsWith(bytesOf(prefix)))
 
+// folderOf returns the prefix under which a key is listed: its folder, or as much of that as the token may read. For a key that
+// the token may not read, it returns the key, so that the gateway's error names it.
+/** @param {Name} name @param {string} separator */
+export function folderOf(name, separator) {
+  const key = bytesOf(name), end = bytesOf({ key: separator }), at = end ? key.lastIndexOf(end) : -1
+  const readable = readablePrefixes().map(bytesOf).find(p => key.startsWith(p)) ?? key
+  return fromBytes(key.slice(0, Math.max(readable.length, at < 0 ? 0 : at + end.length)))
+}
+
 /** @param {Name} folder */
 export const folderRow = folder => h('tr', { key: `folder ${idOf(folder)}`, class: 'folder' },
   h('th', { scope: 'row' }, h('a', { class: 'name', href: addressOf(folder) }, nameOf(folder))),

@@ -3,32 +3,33 @@
 import { h } from './dom.js'
 import { createForm, hasWork, newKey } from './edit.js'
 import { call, state, watch } from './feed.js'
-import { addressOf, folderRow, foldersOf, furtherFolders, path, readableBelow, readablePrefixes, textOf } from './folders.js'
-import { details, idOf, load, opened, parameter } from './key.js'
+import { addressOf, folderOf, folderRow, foldersOf, furtherFolders, path, readableBelow, readablePrefixes, textOf } from './folders.js'
+import { details, idOf, load, lookUp, opened, parameter } from './key.js'
+import { reasonOf } from './outage.js'
 import { button, focusOn, literal } from './parts.js'
 import { bytes, count, nameOf } from './text.js'
 
 const PAGE = 50
-const MOST = 10_000   // keys in one answer
+const MOST = 10_000   // rows
 const CALM = 300      // ms between two readings of keys that change
 const POLL = 5000     // ms between two readings without news: a watch may be refused or stalled
 const WATCH_LEVEL = 4 // of the cluster
 
 /**
  * @type {{prefix: import('./key.js').Name, separator: string, folders: import('./key.js').Name[], keys: Api['Key'][]?,
- *   next: string, error: string, open: import('./key.js').Open?, creating: import('./edit.js').Draft?}}
+ *   pages: number, next: string, beyond: boolean, error: string, open: import('./key.js').Open?, creating: import('./edit.js').Draft?}}
  */
-const list = { prefix: { key: '' }, separator: '/', folders: [], keys: null, next: '', error: '', open: null, creating: null }
+const list = { prefix: { key: '' }, separator: '/', folders: [], keys: null, pages: 1, next: '', beyond: false, error: '', open: null, creating: null }
 const rows = () => list.folders.length + (list.keys?.length ?? 0)
 let separatorTyped = false
 
 /** @type {Map<string, import('./key.js').Open>} */
-const unsaved = new Map() // the keys that were closed with typed text, by idOf
+const unsaved = new Map() // the keys that were closed with typed text or during a write, by idOf
 
-// setOpen is the only way to open or close a key, so no typed text is lost.
+// setOpen is the only way to open or close a key, so neither typed text nor the error of a write is lost.
 /** @param {Api['Key']?} [k] */
 function setOpen(k) {
-  if (list.open && hasWork(list.open.form)) unsaved.set(idOf(list.open.key), list.open)
+  if (list.open && (hasWork(list.open.form) || list.open.form?.busy)) unsaved.set(idOf(list.open.key), list.open)
   list.open = k ? unsaved.get(idOf(k)) ?? opened(k) : null
   if (k) unsaved.delete(idOf(k))
 }
@@ -40,20 +41,42 @@ addEventListener('beforeunload', e => {
 
 let newest = 0, reading = 0, readAt = 0, timer // answers to older requests are dropped
 
-// read shows the first pages of the keys. It uses no cursor, because the prefix may have changed since the last answer.
+// firstRows returns up to limit keys and folders. An answer can have fewer than were requested, because its size and time are
+// limited. It stops early if a newer reading has begun.
+async function firstRows(query, limit, isNewest) {
+  /** @type {{keys: Api['Key'][], folders: import('./key.js').Name[], next: string}} */
+  const all = { keys: [], folders: [], next: '' }
+  for (let missing = limit; missing > 0 && isNewest();) {
+    /** @type {Api['Keys']} */
+    const page = await call('GET', `v1/kv?${query}&limit=${missing}${all.next && `&cursor=${all.next}`}`)
+    const keys = page.keys ?? [], folders = foldersOf(page)
+    all.keys.push(...keys)
+    all.folders.push(...folders)
+    all.next = page.next ?? ''
+    missing = all.next ? missing - Math.max(1, keys.length + folders.length) : 0
+  }
+  return all
+}
+
+// read shows the first pages of the keys, and the open key even if it is not among them. It keeps no cursor, because keys
+// come and go.
 /** @param {number} pages */
 async function read(pages, changed) {
   clearTimeout(timer) // this reading has the typed prefix; a later one would undo "Show more"
   const number = ++newest
   const separator = list.separator && `&separator=${encodeURIComponent(list.separator)}`
-  const limit = Math.min(pages * PAGE, MOST)
+  list.pages = pages
   reading++
   try {
     const below = readableBelow(list.prefix)
-    /** @type {Partial<Api['Keys']>} */
-    const page = await (below.length ? {} : call('GET', `v1/kv?${parameter('prefix', list.prefix)}${separator}&limit=${limit}`))
-    const keys = page.keys ?? [], folders = [...below, ...foldersOf(page)]
-    if (number === newest) Object.assign(list, { keys: withOpenKey(keys), folders, next: page.next ?? '', error: '' })
+    const shown = below.length ? { keys: /** @type {Api['Key'][]} */ ([]), folders: below, next: '' }
+      : await firstRows(parameter('prefix', list.prefix) + separator, Math.min(pages * PAGE, MOST), () => number === newest)
+    const { open } = list, listed = open && shown.keys.find(k => idOf(k) === idOf(open.key))
+    const found = listed ?? (open && await lookUp(open.key))
+    if (number === newest) {
+      if (open && open === list.open) placeOpenKey(open, shown.keys, found)
+      Object.assign(list, shown, { beyond: Boolean(found && !listed), error: '' })
+    }
   } catch (e) {
     if (e.code === 'upgrade_first' && separator && !separatorTyped) { // the cluster cannot list folders yet
       list.separator = ''
@@ -63,35 +86,37 @@ async function read(pages, changed) {
       setOpen(null)
       Object.assign(list, { keys: [], folders: readablePrefixes().filter(p => p.key !== ''), next: '' })
     }
-    if (number === newest) Object.assign(list, { keys: list.keys ?? [], error: e.message + (list.keys?.length ? ' The keys below may be old.' : '') })
+    if (number === newest) Object.assign(list, { keys: list.keys ?? [], error: reasonOf(e) + (list.keys?.length ? ' The keys below may be old.' : '') })
   }
   reading--
   readAt = performance.now()
   changed()
 }
 
-// withOpenKey tells the open key what a new list says about it. A key that has gone keeps its row while it has a form.
-/** @param {Api['Key'][]} keys */
-function withOpenKey(keys) {
-  const { open } = list
-  if (!open) return keys
-  const isOpen = k => idOf(k) === idOf(open.key), found = keys.find(isOpen)
-  if (found) open.key = found
-  else if (open.form) keys.splice(Math.max(0, list.keys?.findIndex(isOpen) ?? 0), 0, open.key)
-  else setOpen(null)
-  if (open.error) open.asked = 0
-  return keys
+// placeOpenKey tells the open key what a reading has found, and gives it a row. A key that has gone keeps its row while it has a form.
+/** @param {import('./key.js').Open} open @param {Api['Key'][]} keys @param {Api['Key']?} [found] */
+function placeOpenKey(open, keys, found) {
+  if (found) {
+    if (open.error || open.content?.gone) open.asked = 0
+    open.key = found
+    if (!keys.includes(found)) keys.push(found)
+  } else if (open.form) {
+    Object.assign(open, { content: { gone: true }, error: '', asked: open.key.version })
+    keys.splice(Math.max(0, list.keys?.findIndex(k => idOf(k) === idOf(open.key)) ?? 0), 0, open.key)
+  } else {
+    setOpen(null)
+  }
 }
 
-const shownPages = () => Math.ceil((rows() || 1) / PAGE)
 const first = changed => read(1, changed)
-const more = changed => read(shownPages() + 1, changed)
-const refresh = changed => read(shownPages(), changed)
+const more = changed => read(list.pages + 1, changed)
+const refresh = changed => read(list.pages, changed)
 
 // shownRange returns the query of the keys that the list covers, so that changes of other keys do not reach the page.
-// A folder can have any number of busy keys. Beside folders, the page therefore watches only the open key.
+// A folder can have any number of busy keys. Beside folders, the page therefore watches only the open key. It does
+// the same if that key lies beyond the other rows.
 function shownRange() {
-  if (list.folders.length) return list.open ? parameter('key', list.open.key) : ''
+  if (list.folders.length || list.beyond) return list.open ? parameter('key', list.open.key) : ''
   const last = list.next && list.keys?.at(-1)?.key
   return parameter('prefix', list.prefix) + (last && last.length < 1024 ? `&end=${encodeURIComponent(last)}%00` : '')
 }
@@ -119,21 +144,18 @@ async function follow(changed) {
   following = false
 }
 
-// reveal opens a key by its name. If the list does not reach it, the name becomes the prefix.
+// reveal opens a key by its name. Unless the list has it, the list turns to the folder of the key.
 let revealing = 0
 /** @param {import('./key.js').Name} name */
 async function reveal(name, { changed, point }) {
-  const find = () => list.keys?.find(k => idOf(k) === idOf(name))
+  const isListed = () => list.keys?.some(k => idOf(k) === idOf(name))
   revealing++
   setOpen(null)
   if (list.keys) await refresh(changed)
-  if (!find()) {
-    list.prefix = { key: name.key, key_base64: name.key_base64 }
-    await first(changed)
-  }
-  setOpen(find() ?? unsaved.get(idOf(name))?.key)
-  if (!list.open) list.error ||= `The key ${nameOf(name)} is not among these keys.`
-  else if (list.keys) list.keys = withOpenKey(list.keys)
+  if (!isListed()) Object.assign(list, { prefix: folderOf(name, list.separator), keys: null, folders: [], pages: 1, next: '' })
+  setOpen({ ...name, version: 0, bytes: 0 }) // the reading completes it
+  await refresh(changed)
+  if (!list.open) list.error ||= `The key ${nameOf(name)} does not exist.`
   revealing--
   point(list.open?.key.key ?? '')
   focusOn('tr.open button')
@@ -171,7 +193,8 @@ export function keys({ changed, point }) {
   }
   if (list.keys && !following && !document.hidden) follow(changed)
   const { open, creating } = list
-  if (open) load(open, list.prefix, changed)
+  if (open) load(open, changed)
+  for (const [id, { form }] of unsaved) if (!form) unsaved.delete(id) // its write has succeeded
   const address = open ? `#/keys?${parameter('key', open.key)}` : addressOf(list.prefix)
   // A link that the token may not open stays in the address, for a viewer who signs in.
   if (!revealing && !(list.error && !list.keys?.length) && shownAt === location.hash && location.hash !== address) history.replaceState(null, '', shownAt = address)
@@ -188,7 +211,7 @@ export function keys({ changed, point }) {
   }
   const type = change => {
     setOpen(null)
-    Object.assign(list, change, { next: '' })
+    Object.assign(list, change, { pages: 1, next: '' })
     clearTimeout(timer)
     timer = setTimeout(() => first(changed), 150)
   }
@@ -209,6 +232,6 @@ export function keys({ changed, point }) {
     !list.keys ? h('p', { class: 'muted' }, 'Reading…') : !rows() ? !list.error && h('p', { class: 'muted' }, 'There are none.')
       : h('table', {}, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Key'), h('th', { scope: 'col' }, 'Size'))), h('tbody', {},
         list.folders.map(folderRow), list.separator && list.next && furtherFolders(), list.keys.map(row))),
-    list.keys && list.next && rows() < MOST && h('p', { class: 'foot' }, button(`Show more than ${count(rows(), list.folders.length ? 'row' : 'key')}`, () => more(changed))),
+    list.keys && list.next && rows() < MOST && h('p', { class: 'foot' }, button(`Show more than ${count(rows() - Number(list.beyond), list.folders.length ? 'row' : 'key')}`, () => more(changed))),
     list.keys && list.next && rows() >= MOST && h('p', { class: 'foot muted' }, 'Type a longer prefix to see the other keys.'))
 }

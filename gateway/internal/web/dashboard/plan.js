@@ -1,46 +1,133 @@
 // A change of one node, first as a dry run: what moves, and what each node holds before and after.
 
+import { running } from './account.js'
 import { h } from './dom.js'
-import { call } from './feed.js'
+import { call, state } from './feed.js'
 import { button, dot } from './parts.js'
 import { bytes, count, number, span } from './text.js'
 
 const kinds = {
   drain: { title: n => `Drain ${n}`, text: n => `All copies leave ${n}. It remains a member, and you can undo this.` },
   undrain: { title: n => `Return its share to ${n}`, text: n => `${n} receives copies again.` },
-  remove: { title: n => `Remove ${n}`, text: n => `${n} is drained and then removed permanently. The cluster refuses its data directory from then on.` },
+  remove: { title: n => `Remove ${n}`, text: n => `${n} is drained and then removed permanently.` },
   set_weight: { title: n => `Set the weight of ${n}`, text: () => '100 is the normal share, 200 is twice as much.' },
 }
 
 // A lost answer does not start an operation twice: the same form sends the same key.
 const newKey = () => [...crypto.getRandomValues(new Uint8Array(16))].map(b => b.toString(16).padStart(2, '0')).join('')
 
-export const newPlan = (kind, { node, weight }) => ({ kind, node, weight, key: newKey() })
+const RENEW = 5000 // ms between two dry runs while the members stay the same: load and moves change the figures too
+const MAX_WEIGHT = 10_000
 
+/**
+ * @typedef {{cpu_percent?: number, disk_percent?: number, space_percent?: number}} Utilization
+ * @typedef {Api['Plan'] & {overload?: string, utilization?: {node: string, before?: Utilization, after?: Utilization}[]}} Plan
+ * @typedef {object} Form
+ * @property {string} kind
+ * @property {string} node
+ * @property {string} weight   as typed
+ * @property {string} key      see newKey
+ * @property {boolean} force   the viewer accepts an overload
+ * @property {Plan?} plan
+ * @property {string} error    of the dry run
+ * @property {string} asked    the basis of the newest dry run
+ * @property {string} basis    that of plan and error
+ * @property {number} due      performance.now() of the next dry run
+ * @property {boolean} busy    it is being confirmed
+ * @property {string} failure  why the last confirmation has not started the operation
+ */
+
+/** @returns {Form} */
+export const newPlan = (kind, { node, weight }) => ({ kind, node, weight: String(weight), key: newKey(), force: false, plan: null, error: '', asked: '', basis: '', due: 0, busy: false, failure: '' })
+
+/** @param {Form} form */
 const body = form => ({ kind: form.kind, node: form.node, ...(form.kind === 'set_weight' && { weight: Number(form.weight) }) })
 
-// ask gets the dry run, and update shows it if it still belongs to the form.
-export async function ask(form, update) {
-  try { update({ plan: await call('POST', 'v1/operations?dry_run=true', body(form)), error: '' }) } catch (e) { update({ plan: null, error: e.message }) }
+// The API takes a weight of 0 for a reset, and an empty field would be 0.
+/** @param {Form} form */
+const inputError = ({ kind, weight }) => (kind !== 'set_weight' || Number.isInteger(+weight) && +weight >= 1 && +weight <= MAX_WEIGHT ? ''
+  : `Give a whole number from 1 to ${number(MAX_WEIGHT)}.`)
+
+// basisOf returns all that makes a dry run worthless when it changes.
+/** @param {Form} form */
+const basisOf = form => JSON.stringify([form.weight, state.cluster?.settings, state.members?.nodes.map(n => [n.node, n.state, n.label, n.weight, n.zone]),
+  running(state).map(c => [c.ids, c.state])])
+
+// preview gets a dry run, and keeps it unless a newer one was requested. A slow one is renewed less often.
+/** @param {Form} form */
+async function preview(form) {
+  const basis = basisOf(form), began = performance.now()
+  Object.assign(form, { asked: basis, due: Infinity })
+  const result = await call('POST', 'v1/operations?dry_run=true', body(form))
+    .then(plan => ({ plan, error: '' }), e => ({ plan: e.plan ?? null, error: e.message }))
+  const ended = performance.now()
+  if (form.asked === basis) Object.assign(form, result, { basis, due: ended + Math.max(RENEW, 10 * (ended - began)) })
 }
 
-export const begin = form => call('POST', 'v1/operations', body(form), { 'Idempotency-Key': form.key })
+// surprises reports whether a plan differs from the one that the viewer has seen, by more than estimates do.
+/** @param {Api['Plan']} seen @param {Api['Plan']} plan */
+function surprises(seen, plan) {
+  const outline = p => JSON.stringify([p.nodes.map(n => n.node), p.verdict?.warnings.map(w => w.replace(/[\d.,]+/g, ''))])
+  return outline(seen) !== outline(plan) || Math.abs(plan.copies - seen.copies) > seen.copies / 10
+}
 
-export function planForm(form, { change, close, confirm }) {
-  const { title, text } = kinds[form.kind]
-  /** @type {Api['Plan']?} */
-  const plan = form.plan
+// begin starts the operation if its preview still holds, and reports whether it has. The page learns of changes a second late.
+/** @param {Form} form */
+export async function begin(form) {
+  const seen = form.plan
+  Object.assign(form, { busy: true, failure: '' })
+  try {
+    await preview(form)
+    if (form.error || !form.plan || !seen) throw new Error('Nothing was started.')
+    if (surprises(seen, form.plan)) throw new Error('Nothing was started: the cluster has changed. Check the new preview, and confirm again.')
+    await call('POST', `v1/operations${form.plan.overload && form.force ? '?force=true' : ''}`, body(form), { 'Idempotency-Key': form.key })
+  } catch (e) { form.failure = e.message }
+  form.busy = false
+  return !form.failure
+}
+
+const resources = { cpu_percent: 'CPU', disk_percent: 'Disk time', space_percent: 'Space' }
+
+// utilizationTable shows how full each node is now and after the change.
+/** @param {Plan} plan */
+function utilizationTable({ utilization = [] }) {
+  const cell = percent => h('td', { class: percent >= 100 && 'down' }, percent === undefined ? '?' : `${number(percent)}%`)
+  return utilization.length > 0 && h('table', { key: 'utilization', class: 'utilization', 'aria-label': 'Load and space' },
+    h('thead', {}, h('tr', {}, ['Node', ...Object.values(resources).flatMap(name => [name, 'after'])].map(name => h('th', { scope: 'col' }, name)))),
+    h('tbody', {}, utilization.map(n => h('tr', { key: n.node }, h('th', { scope: 'row' }, dot(n.node), n.node),
+      Object.keys(resources).map(field => [cell(n.before?.[field]), cell(n.after?.[field])])))))
+}
+
+/** @param {Plan} plan */
+const figures = plan => [
+  h('p', { key: 'lead', class: 'lead' }, plan.copies ? [h('b', {}, count(plan.copies, 'copy', 'copies')), ` will move, about ${bytes(plan.bytes)}`,
+    (plan.duration_ms ?? 0) > 2000 && ` in roughly ${span(plan.duration_ms)}`, '.'] : plan.verdict?.finishes === false ? 'No copies can move.' : 'No copies will move.'),
+  plan.notes.length > 0 && h('ul', { key: 'notes', class: 'muted remarks', 'aria-label': 'Notes' }, plan.notes.map(note => h('li', {}, note))),
+  h('table', { key: 'nodes' }, h('thead', {}, h('tr', {}, ['Node', 'Copies now', 'after', 'Primary of', 'after'].map((name, i) => h('th', { key: i, scope: 'col' }, name)))),
+    h('tbody', {}, plan.nodes.map(n => h('tr', { key: n.node }, h('th', { scope: 'row' }, dot(n.node), n.node),
+      h('td', {}, number(n.copies_before)), h('td', { class: n.copies_after > n.copies_before ? 'up' : n.copies_after < n.copies_before ? 'down' : '' }, number(n.copies_after)),
+      h('td', {}, number(n.primaries_before)), h('td', {}, number(n.primaries_after)))))),
+  utilizationTable(plan),
+  // Warnings stand next to the button, where a long table cannot push them out of sight.
+  plan.verdict?.warnings.map((warning, i) => h('p', { key: `warning ${i}`, class: 'error warning' }, h('b', {}, 'Warning: '), warning))]
+
+// planForm shows a form, and keeps its preview current. changed is called when the form has changed.
+/** @param {Form} form */
+export function planForm(form, { changed, close, confirm }) {
+  const { title, text } = kinds[form.kind], { busy } = form, invalid = inputError(form), basis = basisOf(form)
+  if (!invalid && !busy && (form.asked !== basis || performance.now() > form.due)) preview(form).then(changed)
+  const isCurrent = !invalid && form.basis === basis, plan = isCurrent || busy ? form.plan : null, error = invalid || isCurrent && form.error
+  const typeWeight = e => { Object.assign(form, { weight: e.target.value, key: newKey(), failure: '' }); changed() }
   return h('section', { class: 'card form', 'aria-labelledby': 'form' },
-    h('header', {}, h('h2', { id: 'form', tabindex: -1 }, title(form.node)), button('Close', close, { class: 'quiet' })),
-    h('p', {}, text(form.node)),
-    form.kind === 'set_weight' && h('p', { class: 'fields' }, h('label', {}, 'Weight ',
-      h('input', { type: 'number', min: 1, max: 10000, value: String(form.weight), oninput: e => change({ weight: e.target.value }) }))),
-    form.error ? h('p', { class: 'error', role: 'alert' }, form.error) : !plan ? h('p', { class: 'muted' }, 'Calculating what moves') : [
-      h('p', { class: 'lead' }, plan.copies ? [h('b', {}, count(plan.copies, 'copy', 'copies')), ` will move, about ${bytes(plan.bytes)}`, (plan.duration_ms ?? 0) > 2000 && ` in roughly ${span(plan.duration_ms)}`, '.'] : 'No copies will move.'),
-      h('table', {}, h('thead', {}, h('tr', {}, ['Node', 'Copies now', 'after', 'Primary of', 'after'].map((name, i) => h('th', { key: i, scope: 'col' }, name)))),
-        h('tbody', {}, plan.nodes.map(n => h('tr', { key: n.node }, h('th', { scope: 'row' }, dot(n.node), n.node),
-          h('td', {}, number(n.copies_before)), h('td', { class: Math.sign(n.copies_after - n.copies_before) > 0 ? 'up' : n.copies_after < n.copies_before ? 'down' : '' }, number(n.copies_after)),
-          h('td', {}, number(n.primaries_before)), h('td', {}, number(n.primaries_after)))))),
-      h('p', { class: 'muted' }, 'Reads and writes continue.')],
-    h('p', { class: 'actions' }, button('Cancel', close), button(title(form.node), confirm, { class: form.kind === 'remove' ? 'main danger' : 'main', disabled: !plan || form.busy })))
+    h('header', {}, h('h2', { id: 'form', tabindex: -1 }, title(form.node)), button('Close', close, { class: 'quiet', disabled: busy })),
+    h('p', { key: 'text' }, text(form.node)),
+    form.kind === 'set_weight' && h('p', { key: 'fields', class: 'fields' }, h('label', {}, 'Weight ',
+      h('input', { type: 'number', min: 1, max: MAX_WEIGHT, value: form.weight, readonly: busy, oninput: typeWeight }))),
+    plan ? figures(plan) : !error && h('p', { key: 'waiting', class: 'muted' }, 'Calculating what moves'),
+    error && h('p', { key: 'error', class: 'error', role: 'alert' }, plan && h('b', {}, 'The change cannot finish: '), error),
+    plan?.overload && !error && h('p', { key: 'force' }, h('label', {},
+      h('input', { type: 'checkbox', checked: form.force, disabled: busy, onchange: e => { form.force = e.target.checked; changed() } }), ' Start it despite the overload')),
+    form.failure && h('p', { key: 'failure', class: 'error', role: 'alert' }, form.failure),
+    h('p', { key: 'actions', class: 'actions' }, button('Cancel', close, { disabled: busy }),
+      button(title(form.node), confirm, { class: form.kind === 'remove' ? 'main danger' : 'main', disabled: !plan || Boolean(error || plan.overload && !form.force) || busy })))
 }

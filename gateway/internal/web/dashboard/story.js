@@ -14,7 +14,9 @@ import { clock, count, list, number, percent, span } from './text.js'
  */
 
 const arrivals = ['join', 'undrain'], departures = ['drain', 'remove', 'replace']
-const nouns = { undrain: 'return', remove: 'removal', replace: 'replacement' }
+const nouns = { undrain: 'return', remove: 'removal', replace: 'replacement', set_weight: 'change of weight', set_zone: 'change of zone',
+  set_replication: 'change of the number of copies', set_groups: 'change of groups' }
+const UNDONE = 15e3 // ms for which the headline tells of an undone change that moves nothing back
 
 // story says what happens. Its tone is 'bad' where requests fail, and 'warn' where something needs a look.
 /** @param {State} state @returns {Story} */
@@ -27,7 +29,7 @@ export function story(state, now, silent) {
   if (!cluster || cluster.health === 'unknown') return { tone: 'warn', title: 'No coordinator answers',
     text: 'Reads and writes continue while the nodes stay up. This is the last partition map of this gateway; until a coordinator answers, no failed node is replaced.' }
   const known = { ...state, cluster, table }
-  return stopped(known) ?? sidelined(known) ?? lacking(known, now) ?? fenced(known, now) ?? movement(known) ?? absent(known) ?? skewed(known) ?? rest(known)
+  return stopped(known) ?? sidelined(known) ?? lacking(known, now) ?? fenced(known, now) ?? movement(known, now) ?? absent(known) ?? skewed(known) ?? rest(known)
 }
 
 // fenced tells of a cluster that refuses writes.
@@ -42,12 +44,12 @@ function fenced({ cluster: { read_only: readOnly, standby, concerns = [] } }, no
 export const lag = ({ moment, loaded }, now) => (moment ? `${span(Math.max(now - Date.parse(moment), 0))} behind` : `${percent(loaded ?? 0)} loaded`)
 
 /** @param {State} state */
-const downOf = ({ members }) => (members?.nodes ?? []).filter(n => n.label === 'down')
+export const downOf = ({ members }) => (members?.nodes ?? []).filter(n => n.label === 'down')
 /** @param {State} state */
 const suspects = ({ members }) => (members?.nodes ?? []).filter(n => n.report?.suspect)
 // areDown names a lost zone in place of its nodes.
 /** @param {State} state */
-function areDown(state) {
+export function areDown(state) {
   const zones = state.cluster?.lost_zones ?? [], others = downOf(state).filter(n => !zones.includes(zoneOf(n)))
   const names = [...zones.map((zone, i) => `${i ? 'zone' : 'Zone'} ${zone}`), ...others.map(n => n.node)]
   return `${list(names)} ${names.length > 1 ? 'are' : 'is'} down`
@@ -109,7 +111,7 @@ function lacking(state, now) {
   if (!short) return null
   const have = `${short === table.size ? 'Every partition has' : `${count(short, 'partition')} ${short > 1 ? 'have' : 'has'}`} ${fewest === most ? fewest : `${fewest} to ${most}`} of ${copies(table.replicas)}.`
   const risk = fewest <= (settings.min_in_sync ?? 1) ? ' One more failure can stop keys.' : ''
-  const up = (members?.nodes ?? []).filter(n => n.state === 'up' && n.standing !== 'full').length, moves = rebalance?.moves_left
+  const up = (members?.nodes ?? []).filter(n => n.state === 'up' && n.standing !== 'full').length, moves = !rebalance?.waits_for && rebalance?.moves_left
   const copying = rebalance?.settings.paused ? 'The missing copies are re-replicated although moves are paused.' : 'Nodes are receiving the missing copies.'
   if (!down.length) return { tone: 'warn', title: 'Copies are missing. Every key still answers',
     text: `${have}${risk} ${up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: add a node.` : copying}` }
@@ -129,26 +131,45 @@ function absent(state) {
     text: `Every partition has its ${copies(state.table.replicas)} on other nodes. Start ${down.length > 1 ? 'them' : 'it'} again, or remove ${down.length > 1 ? 'them' : 'it'}.` } : null
 }
 
+// held says how far a change that is paused or waits has come. A pause starts no moves, but stops none.
+const held = (toMove, moving) => `${copies(toMove)} still to move. ${moving ? `${count(moving, 'move')} in progress still ${moving > 1 ? 'finish' : 'finishes'}. ` : ''}Reads and writes continue.`
+
+/** @param {import('./account.js').Change} change */
+const nounOf = ({ kind }) => nouns[kind] ?? kind
+
+// undone tells of the change that has ended last, if it was undone and its copies have been moving back since.
 /** @param {Known} state */
-function movement(state) {
+function undone(state, now) {
+  const ended = c => Date.parse(c.ended ?? ''), moves = state.rebalance?.moves_left
+  const [last] = changes(state).filter(c => c.ended).sort((a, b) => ended(b) - ended(a) || (b.id ?? 0) - (a.id ?? 0))
+  if (last?.state !== 'canceled') return null
+  const settled = ended(last) + UNDONE, since = state.hour.filter(p => p.at > settled)
+  if (now > settled && !(moves && since.every(p => p.moving > 0))) return null
+  return { title: `The ${nounOf(last)}${last.nodes.length ? ` of ${list(last.nodes)}` : ''} was undone`,
+    text: moves ? `${copies(moves)} still to move, to restore the balance.` : 'No copy needs to move back.' }
+}
+
+/** @param {Known} state */
+function movement(state, now) {
   const { rebalance, table } = state, all = table.size * table.replicas
-  const change = running(state).find(c => [...arrivals, ...departures].includes(c.kind) && c.copies_total), down = downOf(state)
+  const change = running(state).find(c => c.copies_total), down = downOf(state), moving = change?.progress?.copies_moving
   if (rebalance?.settings.paused && (change || rebalance.moves_left)) return { tone: 'warn', title: 'Moves are paused',
-    text: `${copies(change ? left(change) : rebalance.moves_left)} still to move. Reads and writes continue.` }
+    text: change ? held(left(change), moving) : held(rebalance.moves_left, rebalance.transfers?.length) }
   if (change) {
     const { nodes, copies_total: total } = change, joins = arrivals.includes(change.kind), one = nodes.length === 1
-    const held = { waits: 'waits', paused: 'is paused' }[labelOf(change) ?? '']
-    if (held) return { tone: 'warn', title: `${down.length ? `${areDown(state)}. ` : ''}The ${nouns[change.kind] ?? change.kind} ${held}`,
-      text: `${copies(left(change))} still to move. Reads and writes continue.` }
+    const label = { waits: 'waits', paused: 'is paused' }[labelOf(change) ?? '']
+    if (label) return { tone: 'warn', title: `${down.length ? `${areDown(state)}. ` : ''}The ${nounOf(change)} ${label}`, text: held(left(change), moving) }
     const move = `${number(total)} of ${number(all)} copies move`, stay = `The other ${percent(Math.max(0, 1 - total / all))} stay where they are.${down.length ? ` ${areDown(state)}.` : ''}`
+    if (!joins && !departures.includes(change.kind)) return { title: `Copies move for the ${nounOf(change)}${one ? ` of ${nodes[0]}` : ''}`, text: `${move}. ${stay}` }
     if (!joins) return { title: `${list(nodes)} ${one ? 'hands its copies' : 'hand their copies'} to the others`,
       text: `${move}. ${stay} Each copy is complete on its new node before the old one is deleted.` }
     const received = (rebalance?.nodes ?? []).reduce((sum, n) => sum + (nodes.includes(n.node) ? n.copies_after : 0), 0)
     const where = !received ? '' : `, ${received >= total ? 'all' : `${number(received)} of them`} to the new ${one ? 'node' : 'nodes'}`
     return { title: `${list(nodes)} ${one ? 'takes' : 'take'} a little from everyone`, text: `${move}${where}. ${stay}` }
   }
-  if (rebalance?.moves_left) return { title: 'Evening out the load', text: `${copies(rebalance.moves_left)} still to move.${down.length ? ` ${areDown(state)}.` : ''}` }
-  return null
+  if (rebalance?.waits_for) return { tone: 'warn', title: `Moves wait for ${list(rebalance.waits_for)}`, text: held(rebalance.moves_left, 0) }
+  return undone(state, now) ?? (rebalance?.moves_left
+    ? { title: 'Evening out the load', text: `${copies(rebalance.moves_left)} still to move.${down.length ? ` ${areDown(state)}.` : ''}` } : null)
 }
 
 // skewed tells of a node with far more than its share, and of the heavy partitions that the planner has spread.
@@ -184,15 +205,16 @@ function rest({ table, members }) {
 export function compare(state, now) {
   const { table } = state
   if (!table) return null
-  const last = changes(state).find(c => [...arrivals, 'drain', 'remove'].includes(c.kind) && c.copies_total && c.state !== 'canceled'
-    && (isOpen(c) || now - Date.parse(c.ended ?? '') < 6e5))
+  const amount = c => (isOpen(c) ? c.copies_total : c.moved?.copies) // the total is only a plan
+  const last = changes(state).find(c => [...arrivals, 'drain', 'remove'].includes(c.kind) && amount(c)
+    && (isOpen(c) || c.state === 'done' && now - Date.parse(c.ended ?? '') < 6e5))
   const own = last?.nodes ?? [''], others = inOrder(table.nodes.filter((name, i) => table.held[i] > 0 && !own.includes(name)))
   const joins = !last || arrivals.includes(last.kind), fewer = others.length, more = fewer + own.length
   if (!fewer) return null
   const [before, after] = joins ? [fewer, more] : [more, fewer], one = own.length === 1, who = one ? own[0] : count(own.length, 'node')
   const verb = last && { join: ['join', 'joined'], undrain: ['return', 'returned'], drain: ['drain', 'drained'], remove: ['leave', 'left'] }[last.kind]
   return { title: last ? `${who} ${isOpen(last) ? `${verb[0]}${one ? 's' : ''}: keys that move` : `${verb[1]}: keys that moved`}` : 'One more node: keys that move', node: one ? own[0] : '',
-    kring: last ? Math.min(1, last.copies_total / (table.size * table.replicas)) : 1 / more,
+    kring: last ? Math.min(1, amount(last) / (table.size * table.replicas)) : 1 / more,
     modulo: { before, after, part: movedByModulo(before, after), nodes: [...others, ...own].map(name => table.nodes.indexOf(name)) } }
 }
 

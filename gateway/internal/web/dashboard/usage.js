@@ -4,6 +4,7 @@
 import { h } from './dom.js'
 import { call } from './feed.js'
 import { parameter } from './key.js'
+import { reasonOf, silenceOf } from './outage.js'
 import { bar, button, focusOn, literal } from './parts.js'
 import { bytes, clock, count, nameOf, number, percent, short } from './text.js'
 
@@ -34,7 +35,7 @@ async function measure(changed) {
   try {
     result = { usage: await call('GET', `v1/usage?${query(space.prefix)}&limit=${PARTS}`), at: Date.now() }
   } catch (e) {
-    result = { usage: null, error: e.message }
+    result = { usage: null, error: reasonOf(e) }
   }
   if (mine !== newest) return
   Object.assign(space, result)
@@ -97,7 +98,7 @@ export function usage({ changed }) {
       above().map(key => h('a', { key, class: key && 'name', href: address({ key }), onclick: () => focusOn('#measured') }, key ? nameOf({ key }) : 'all keys'))),
     reading && h('p', { key: 'reading', class: 'waiting', role: 'status' }, 'Measuring…'),
     space.error && h('p', { key: 'error', class: 'error', role: 'alert' }, space.error),
-    u?.missing.map(gap => h('p', { key: `gap ${gap.node}`, class: 'error', role: 'alert' }, `The figures lack ${count(gap.partitions, 'partition')}: ${gap.error}`)),
+    u?.missing.map(gap => h('p', { key: `gap ${gap.node}`, class: 'error', role: 'alert' }, `The figures lack ${count(gap.partitions, 'partition')}: ${silenceOf(gap.node, gap.error)}`)),
     u && (u.total.keys ? [partsTable(u), largestTable(u)] : h('p', { key: 'none', class: 'muted' }, 'There are none.')),
     u && h('p', { key: 'notes', class: 'foot muted' }, notes(u)))
 }
