@@ -86,8 +86,9 @@ func (d *dashboard) testManageKey(t *testing.T) {
 	d.Click("Delete")
 	d.UntilText(".edit", "Nothing was deleted")
 	require.Equal(t, "newer", *d.stored(t, key).Value)
-	d.Click("Delete anyway")
-	d.UntilText("#panel", "There are none.")
+	d.submit("Delete anyway")
+	d.Until("!document.querySelector('.keys').innerText.includes('own/')")
+	require.Contains(t, d.Text("#panel"), "list/00")
 }
 
 // testUnchangedParts changes the content type of a permanent key below a default TTL. Its value and an attribute are not text.
@@ -136,6 +137,8 @@ func (d *dashboard) testNamesAndDrafts(t *testing.T) {
 	for _, key := range []string{"mode", "mode\n", "mode ", "mode  x", "mode x", "mode\u00a0x", "mode\u0301", "mode\u200b"} {
 		d.dev.ok(t, "put", key, "one")
 	}
+	d.fill("#prefix", "mode")
+	d.UntilText("#panel", "mode x")
 	d.Eval(`location.hash = '#/keys?key=mode'`, nil)
 	d.UntilText(".keys tr.more", "one")
 	var shown []string

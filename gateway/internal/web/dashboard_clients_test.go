@@ -84,7 +84,7 @@ func TestPageShowsWhatClientsSaw(t *testing.T) {
 	const figures = "Clients before 5,120/s, p99 2.0 ms, 0 failed during 900/s, p99 32 ms, 3,200 or more failed"
 	p.Navigate("http://" + h.address)
 	p.UntilText("#change", "during")
-	require.Equal(t, figures+" now 5,120 requests/s, p99 4.1 ms, no errors", text("#change .impact"))
+	require.Equal(t, figures+" now 5,120/s, p99 4.1 ms, no errors", text("#change .impact"))
 
 	h.control.mu.Lock()
 	ended := proto.CloneOf(drain)

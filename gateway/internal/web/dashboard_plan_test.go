@@ -42,7 +42,9 @@ func (c *planningControl) setPlan(copies uint32, obstacle string, warnings ...st
 // changeAnswers makes the page's own requests pass through a JavaScript function of the address, the options and
 // the real fetch.
 func changeAnswers(p *browser.Page, function string) {
-	p.Eval(`(real => { window.fetch = (path, options) => (`+function+`)(path, options, real) })(fetch.bind(window))`, nil)
+	p.Eval(`(real => {
+		window.fetch = (path, options) => (`+function+`)(path, options, real)
+	})(fetch.bind(window))`, nil)
 }
 
 func isDisabled(p *browser.Page, selector string) (disabled bool) {

@@ -42,16 +42,16 @@ export function present({ change, pauseAll }) {
   return [h('ul', {}, open.length ? open.slice(0, MOST).map(c => operation(c, change)) : unordered),
     open.length > MOST && h('a', { href: '#/activity' }, `${open.length - MOST} more`),
     h('p', { class: 'limit' }, h('span', {}, limit), open.length > 0 && pause),
-    compared ? impact(open[0], clients()) : r && h('p', { class: 'clients' }, h('b', {}, 'Clients: '), clients())]
+    compared ? impact(open[0], clients('/s')) : r && h('p', { class: 'clients' }, h('b', {}, 'Clients: '), clients(' requests/s'))]
 }
 
 // clients has the figures of the last seconds.
-function clients() {
+function clients(unit) {
   const now = knownClients()
   if (!now) return 'not known yet'
   const { requests_per_second: requests, p99_us: p99, errors_per_second: errors } = now
   if (!requests && !errors) return 'no requests'
-  return [`${short(requests)} requests/s, `,
+  return [`${short(requests)}${unit}, `,
     p99 > 0 && `p99 ${latency(p99)}, `,
     errors > 0 ? h('em', { class: 'down' }, `${short(Math.ceil(errors))} errors/s`) : 'no errors']
 }
