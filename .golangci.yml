@@ -167,7 +167,18 @@ linters:
             - github.com/kringdb/kring/coordinator/state$
             - github.com/kringdb/kring/coordinator/internal/plan$
             - github.com/kringdb/kring/coordinator/internal/health$
+            - github.com/kringdb/kring/coordinator/internal/capacity$
             - github.com/kringdb/kring/internal/machine$
+            - github.com/kringdb/kring/internal/wording
+          deny: *decides
+        coordinator-capacity-is-pure:
+          files: ["${base-path}/coordinator/internal/capacity/*.go", "!$test"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/proto
+            - github.com/kringdb/kring/ring$
+            - github.com/kringdb/kring/ring/concern$
+            - github.com/kringdb/kring/internal/wording
           deny: *decides
         coordinator-health-is-pure:
           files: ["${base-path}/coordinator/internal/health/*.go", "!$test"]
@@ -407,7 +418,7 @@ linters:
         linters: [errcheck]
         text: Close` is not checked
       # Clocks are forbidden only where purity is promised.
-      - path-except: (^|/)(ring|node/internal/replica|node/internal/txn|coordinator/state|coordinator/internal/plan|coordinator/internal/health|coordinator/internal/adopt|coordinator/internal/preview|coordinator/internal/slow|coordinator/internal/weigh)/[a-z_]+\.go$
+      - path-except: (^|/)(ring|node/internal/replica|node/internal/txn|coordinator/state|coordinator/internal/plan|coordinator/internal/health|coordinator/internal/adopt|coordinator/internal/preview|coordinator/internal/slow|coordinator/internal/weigh|coordinator/internal/capacity)/[a-z_]+\.go$
         linters: [forbidigo]
         text: this package is pure
       - path: _test\.go$

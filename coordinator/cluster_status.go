@@ -86,6 +86,7 @@ func (c *Coordinator) buildClusterStatus(leader string) (*kringv1.GetClusterResp
 	if leader != "" {
 		resp.Level, resp.Balance = c.levelStatus(s.Table, now), healthStatus.balance
 		resp.Backups, resp.Standby = redactedBackupNotes(c.fsm.backupNotes()), redactedStandbyNote(s)
+		healthStatus.capacity.addToStatus(resp)
 	}
 	if s.Restored != nil {
 		c.adjustStatusForRestore(resp)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/coordinator/internal/capacity"
 	"github.com/kringdb/kring/coordinator/internal/health"
 	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/state"
@@ -55,6 +56,7 @@ type healthReport struct {
 	waits    []*kringv1.Wait
 	concerns []*kringv1.Concern
 	balance  *kringv1.Balance
+	capacity capacityReport
 }
 
 // evaluateHealth returns the health of the cluster. Only the leader knows of concerns.
@@ -74,12 +76,16 @@ func (c *Coordinator) evaluateHealth(s *state.State, now time.Time) (v healthRep
 		v.balance = weigh.Balance(s.Table, s.Weights, sample, c.planner.Targets())
 		in.Balance, in.BusiestKeys, in.LargestKeys = v.balance, sample.BusiestKeys, sample.LargestKeys
 	}
+	if s.Table.Formed() {
+		v.capacity = newCapacityReport(s.Table, c.heartbeats.capacityModel(s.Table, c.copySizes.lastSample(), now))
+	}
 	if c.started.Load() {
 		in.Coordinators, in.Clashes, in.Level = c.coordinatorReports(offset), duplicateIDsToProto(c.cfg.Gossip.Clashes()), c.levelStatus(s.Table, now)
 	}
 	v.problems, v.waits = health.Partitions(in)
 	v.concerns = slices.Concat(
-		rollbackConcerns(c.rollbackDetector.Result()), health.Concerns(in, v.waits), concernsOfMoves(c.moves, now))
+		rollbackConcerns(c.rollbackDetector.Result()), health.Concerns(in, v.waits), concernsOfMoves(c.moves, now),
+		capacity.Concerns(v.capacity.summary))
 	c.concerns.mu.Lock()
 	defer c.concerns.mu.Unlock()
 	c.concerns.journal.Stamp(v.concerns, now)

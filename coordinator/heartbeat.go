@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/coordinator/internal/capacity"
 	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/internal/stall"
 	"github.com/kringdb/kring/internal/wallclock"
@@ -70,6 +71,7 @@ type nodeHeartbeat struct {
 
 	wantsEmptyStore bool
 	disk            plan.Disk
+	work            *capacity.Meter
 	sidelinedCopies []*kringv1.Standby
 
 	concerns        []*kringv1.Concern
@@ -204,7 +206,9 @@ func (h *heartbeatTracker) recordHeartbeat(req *kringv1.HeartbeatRequest, now ti
 	b.wantsEmptyStore = req.GetWantsEmptyStore()
 	if before := h.nodes[ring.NodeID(req.GetId())]; before.bootCount == b.bootCount {
 		b.registeredAt, b.timerLag, b.disk = before.registeredAt, before.timerLag, before.disk
+		b.work = before.work
 	}
+	b.work = b.work.With(req)
 	b.disk, b.sidelinedCopies = b.disk.Heard(req.GetLoad(), h.minDiskFree, now), req.GetStandbys()
 	if req.GetDelays() != nil {
 		b.timerLag = (2*b.timerLag + time.Duration(req.GetDelays().GetStallMicros())*time.Microsecond) / 3 // a mean of the last seconds

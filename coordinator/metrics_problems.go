@@ -35,6 +35,8 @@ func (m *problemMetrics) Describe(out chan<- *prometheus.Desc) {
 	out <- partitionProblems
 	out <- concernCounts
 	out <- sidelinedNodes
+	out <- nodeUtilization
+	out <- utilizationAfterLoss
 }
 
 // Collect implements prometheus.Collector.
@@ -47,6 +49,7 @@ func (m *problemMetrics) Collect(out chan<- prometheus.Metric) {
 			out <- prometheus.MustNewConstMetric(sidelinedNodes, prometheus.GaugeValue, 1, n.GetNodeId(), n.GetCause())
 		}
 	}
+	v.capacity.collect(out)
 	problems, concerns := map[kringv1.PartitionProblem_Kind]int{}, map[concern.Kind]int{}
 	for _, p := range v.problems {
 		problems[p.GetKind()]++

@@ -68,9 +68,10 @@ func (c *Coordinator) clusterForPreview(s *state.State, now time.Time) (*preview
 			}
 			return nil
 		},
-		EstimateDuration: func(in plan.Input, moves []plan.Move) time.Duration {
+		Capacity: c.heartbeats.capacityModel(s.Table, c.copySizes.lastSample(), now),
+		EstimateDuration: func(in plan.Input, moves []plan.Move, load func(ring.NodeID) float64) time.Duration {
 			in.Rebalance = limits
-			return c.moves.LeastDuration(&in, moves, movecost.OverheadBytes)
+			return c.moves.LeastDuration(&in, moves, movecost.OverheadBytes, load)
 		},
 	}, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
 )
@@ -39,6 +40,8 @@ type Config struct {
 	// Cores returns how many cores the process can keep busy, such as 0.25 in a container. The node reports its CPU use as a
 	// share of that. nil: GOMAXPROCS.
 	Cores func() float64
+	// CoreSet measures the cores on which the process runs, since its last call. It may be nil, or return nil.
+	CoreSet func() *kringv1.CoreSet
 	// AuditWrites has the prefixes below which the node logs each write of a Go client. Gateways log those of their clients.
 	AuditWrites []string
 

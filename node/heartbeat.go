@@ -22,6 +22,7 @@ type lastHeartbeat struct {
 	pauseRefusals    uint64
 	appendedPosition store.Position
 	latencyWindow    *latencyWindow
+	work             workTotals // at the last report of delays
 }
 
 // heartbeatLoop regularly tells the coordinators that this node is alive and how loaded it is. It continues if no
@@ -99,6 +100,11 @@ func (n *Node) buildHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 	n.checker.Report(req)
 	n.delayReporter.addToHeartbeat(req, n.engine, n.moveBudget, n.table.Load(), &stats, next.at)
 	n.diskReads.addToHeartbeat(req)
+	next.work = last.work
+	if req.Delays != nil {
+		next.work = readWorkTotals(n, &stats, next.at)
+		req.Delays.Work = next.work.since(&last.work, stats.coreSet)
+	}
 	n.repairer.Report(req, stats.Stats)
 	*last = next
 	return req

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kringdb/kring/internal/stall"
 	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 // statsSampler measures the store and the CPU quota, and updates what depends on them: the accounts of moves, and the pacer.
@@ -17,12 +18,14 @@ type statsSampler struct {
 	lastSample atomic.Pointer[statsSample]
 
 	cores          float64
+	coreSet        *kringv1.CoreSet
 	coresCheckedAt time.Time
 }
 
 type statsSample struct {
 	store.Stats
-	cores float64 // cores that the process can keep busy
+	cores   float64          // cores that the process can keep busy
+	coreSet *kringv1.CoreSet // nil: not known
 }
 
 // run updates as often as the node sends heartbeats, until ctx ends.
@@ -44,9 +47,12 @@ func (ss *statsSampler) update(now time.Time) {
 	if now.Sub(ss.coresCheckedAt) >= delayReportInterval {
 		ss.cores, ss.coresCheckedAt = usableCores(n.cfg.Cores), now
 		n.pacer.SetCores(ss.cores)
+		if n.cfg.CoreSet != nil {
+			ss.coreSet = n.cfg.CoreSet()
+		}
 	}
 	stats := n.cfg.Store.Stats()
-	ss.lastSample.Store(&statsSample{Stats: stats, cores: ss.cores})
+	ss.lastSample.Store(&statsSample{Stats: stats, cores: ss.cores, coreSet: ss.coreSet})
 	n.peerDisks.localDiskCritical.Store(stats.FreeBytes < criticalFreeBytes)
 	n.moveAccounts.Update(n.table.Load(), n.self(), now)
 }

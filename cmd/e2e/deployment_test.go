@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -24,19 +25,26 @@ type hosts struct {
 	dir     string
 	network string // replaces "10.0.0."
 	kring   string
+	exits   sync.Map // how each unit has ended, by its host and name
 }
 
 // hostPrograms replaces the programs that need real machines. systemctl runs a service that ends, and leaves the others
 // to the test.
 const hostPrograms = `
 scp() { to=${*: -1}; host=${to#root@}; cp "${@:1:$#-1}" "$HOSTS/${host%%:*}/etc/kring/"; }
+ssh() { ROOT=$HOSTS/${1#root@} "${@:2}"; }
 chown() { :; }
 systemctl() {
-	if [ "$1" = start ]; then
-		(set -a; . "$ROOT/etc/kring/backup.env"; . "$ROOT/$2")
-	else
-		echo "${@:3}" >>"$ROOT/enabled"
-	fi
+	case $1 in
+	start) (set -a; . "$ROOT/etc/kring/backup.env"; . "$ROOT/$2") ;;
+	enable) [[ $3 = *.timer ]] || echo "${@:3}" >>"$ROOT/enabled" ;;
+	disable)
+		touch "$ROOT/$3.disabled"
+		while kill "$(<"$ROOT/$3.pid")" 2>/dev/null; do sleep 0.5; done ;;
+	restart)
+		pid=$(<"$ROOT/$2.pid") && rm "$ROOT/$2.pid" && kill "$pid" && touch "$ROOT/$2.restarted"
+		timeout 60 sh -c 'until [ -s "$0" ]; do sleep 0.05; done' "$ROOT/$2.pid" ;;
+	esac
 }
 `
 
@@ -96,8 +104,12 @@ func (h *hosts) install(number int) (host string) {
 	root := filepath.Join(h.dir, host)
 	require.NoError(h.t, os.MkdirAll(root+"/etc/kring", 0o700))
 	require.NoError(h.t, os.MkdirAll(root+"/var/lib/kring-backup", 0o700))
-	own := regexp.MustCompile(`(?m)^(  \w+: (?:10\.0\.0\.|[cng]|rack-))1\b`)
+	own := regexp.MustCompile(`(?m)^(  \w+: (?:10\.0\.0\.|[cng]))1\b`)
 	settings := own.ReplaceAllString(h.read("../../deploy/kring.yaml"), fmt.Sprint("${1}", number))
+	settings = strings.Replace(settings, "rack-1", fmt.Sprint("rack-", (number-1)%3+1), 1)
+	if number > 3 {
+		settings = strings.Replace(settings, "bootstrap-coordinators: 3", "bootstrap-coordinators: 0", 1)
+	}
 	// The ports that default to 127.0.0.1 would be the same on all hosts.
 	settings += "metrics: ''\nhttp: ''\n"
 	require.NoError(h.t, os.WriteFile(root+"/etc/kring/kring.yaml", []byte(h.adapt(settings, host)), 0o600))
@@ -109,7 +121,8 @@ func (h *hosts) install(number int) (host string) {
 	return host
 }
 
-// TestDeploymentGuide runs the guide's commands from the identities to the first backup.
+// TestDeploymentGuide runs the guide's commands from the identities to the first backup, and then those of the
+// guide to operations.
 func TestDeploymentGuide(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
@@ -127,13 +140,10 @@ func TestDeploymentGuide(t *testing.T) {
 			onWorkstation(script)
 		case "each machine, as root":
 			for _, host := range all {
-				h.run(host, h.adapt(script, host))
-				for unit := range strings.FieldsSeq(h.read(filepath.Join(h.dir, host, "enabled"))) {
-					h.startMember(strings.TrimPrefix(h.read(filepath.Join(h.dir, host, unit)), "kring "))
-				}
+				h.runAsRoot(host, script)
 			}
 		default:
-			last = h.run(all[0], h.adapt(script, all[0]))
+			last = h.runAsRoot(all[0], script)
 		}
 	}
 	require.Regexp(t, `MOMENT .*\n.* full .* complete`, last)
@@ -145,6 +155,8 @@ func TestDeploymentGuide(t *testing.T) {
 	require.NotContains(t, onWorkstation("KRING_CA= kring wait --healthy --timeout 2s || true"), `\n`)
 	require.NotContains(t, onWorkstation("kring debug --profile 3s"), "missing", "a report takes longer than a hedge")
 	require.Contains(t, onWorkstation("kring status --addr http://10.0.0.1:8443 || true"), "write https:// in --addr")
+
+	h.followOperationsGuide(onWorkstation)
 
 	h.startMember(h.adapt("gateway --id g4 --identity prod/gateway.pem --accept-insecure --http '' "+
 		"--https 10.0.0.4:8443 --gossip 10.0.0.4:7302 --join 10.0.0.1:7102", ""))

@@ -192,7 +192,7 @@ func figureColdTutorial(t *testing.T) {
 		await.Until(t, "the join has begun", func() bool { return strings.Contains(c.ok(t, "operations"), "n4") })
 	})
 	during("a node is removed", func() {
-		c.ok(t, "remove", "n1", "--yes", "--wait")
+		c.ok(t, "remove", "n1", "--force", "--yes", "--wait")
 		await.Until(t, "the removed node has ended", func() bool { return !c.Running("n1") })
 		require.NoError(t, c.ForgetNode(c.home, "n1"))
 	})

@@ -271,7 +271,7 @@ func (g growth) measure(t *testing.T, load float64) *grown {
 		letPass(t, time.Second/2) // a real host starts the program with a whole core
 		c.limit(t, all[g.from:])
 	} else {
-		o.ok(t, slices.Concat([]string{"drain"}, all[g.to:])...)
+		o.ok(t, slices.Concat([]string{"drain", "--force"}, all[g.to:])...)
 	}
 	o.awaitOperations(t, max(g.to-g.from, 1))
 	r := stop()

@@ -37,7 +37,7 @@ type Problem struct {
 	Outcome   kverr.Outcome `json:"outcome"`
 	RequestID string        `json:"request_id,omitempty"`
 	Keys      []CheckedKey  `json:"keys,omitempty"` // set in a 412 of a transaction, or with current=true
-	Plan      *Plan         `json:"plan,omitempty"` // set for a dry run whose operation cannot finish
+	Plan      *Preview      `json:"plan,omitempty"` // set for a dry run whose operation cannot finish
 }
 
 // CheckedKey is the current state of a key on which a transaction depends. A single write counts as line 1.

@@ -43,6 +43,7 @@ type Cluster struct {
 	Primaries             *Primaries      `json:"primaries,omitempty"` // nil: no zone is preferred
 	Checked               *Checked        `json:"checked,omitempty"`   // nil: no node reports
 	Balance               *Spread         `json:"balance,omitempty"`   // nil: the leader has not measured it
+	Capacity              *Capacity       `json:"capacity,omitempty"`  // nil: not known
 	ReadOnly              bool            `json:"read_only,omitempty"` // it refuses the writes of clients, also as a standby
 	Standby               *Standby        `json:"standby,omitempty"`   // nil: it is none, or no leader answered
 }
@@ -209,6 +210,8 @@ type Node struct {
 
 	Report  *Report  `json:"report,omitempty"`
 	Amounts *Amounts `json:"amounts,omitempty"` // nil: the leader has not measured them
+
+	Utilization *Utilization `json:"utilization,omitempty"` // nil: not known
 }
 
 // Report is what the coordinators know of a node beyond the partition map.

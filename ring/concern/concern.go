@@ -74,6 +74,9 @@ const MovesOutrun Kind = "moves_outrun"
 // Overload is a warning: a member refuses requests, because more arrive than the cluster can serve.
 const Overload Kind = "overload"
 
+// Capacity is a warning: the cluster could not carry its present load after the loss of one node.
+const Capacity Kind = "capacity"
+
 // DiskBound is a warning: many requests wait for the disk of a node, because their keys are not in memory.
 const DiskBound Kind = "disk_bound"
 
@@ -103,7 +106,7 @@ var (
 		StandbyBehind, Restoring}
 	warningKinds = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
 		HotPartition, LargePartition, FewPartitions, BalancePaused, MovesOutrun, ReadOnly, SettingsUnsure, DiskBound,
-		LossHeld, MovesHeld, PlainConnections}
+		LossHeld, MovesHeld, PlainConnections, Capacity}
 )
 
 // Kinds returns all kinds of this release.

@@ -34,10 +34,10 @@ func predictedDrain(c *cluster, begun func()) {
 	c.limit(rate, 8)
 	c.awaitRest()
 	request := api.OperationRequest{Kind: "drain", Node: s.id}
-	var plan *api.Plan
+	var plan *api.Preview
 	var err error
 	c.await("the dry run finds room", func() error { // freed space counts only when it has lasted
-		plan, err = ask(c.world, func(ctx context.Context) (*api.Plan, error) {
+		plan, err = ask(c.world, func(ctx context.Context) (*api.Preview, error) {
 			plan, _, err := c.rest.PreviewOperation(ctx, request)
 			return plan, err
 		})

@@ -133,7 +133,12 @@ func (c *scenarioCluster) AddNode() (string, error) {
 
 // Operate implements scenarios.Cluster.
 func (c *scenarioCluster) Operate(ctx context.Context, kind, node string) error {
-	_, err := c.rest.StartOperation(ctx, api.OperationRequest{Kind: kind, Node: node}, "scenario-"+kind+"-"+node)
+	request, key := api.OperationRequest{Kind: kind, Node: node}, "scenario-"+kind+"-"+node
+	_, err := c.rest.StartOperation(ctx, request, key)
+	// A scenario may be meant to measure an overload. Gateways of 0.13.0 reject force, so it is only the second try.
+	if p, ok := errors.AsType[*rest.Problem](err); ok && p.Code == "conflict" {
+		_, err = c.rest.ForceOperation(ctx, request, key)
+	}
 	return err
 }
 

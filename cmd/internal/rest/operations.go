@@ -14,10 +14,22 @@ import (
 
 // StartOperation starts an operation. Several calls with the same key start it only once.
 func (c *Client) StartOperation(ctx context.Context, r api.OperationRequest, key string) (*api.Operation, error) {
+	return c.startOperation(ctx, r, key, nil)
+}
+
+// ForceOperation is StartOperation for a drain or a removal that may overload the remaining nodes.
+func (c *Client) ForceOperation(ctx context.Context, r api.OperationRequest, key string) (*api.Operation, error) {
+	return c.startOperation(ctx, r, key, url.Values{"force": {"true"}})
+}
+
+func (c *Client) startOperation(
+	ctx context.Context, r api.OperationRequest, key string, query url.Values,
+) (*api.Operation, error) {
 	if err := ring.CheckZone(r.Zone); err != nil {
 		return nil, exit.With(exit.Usage, err)
 	}
-	return sendJSON[api.Operation](ctx, c, http.MethodPost, api.OperationsPath, nil, http.Header{idempotencyKeyHeader: {key}}, bodyOf(r))
+	header := http.Header{idempotencyKeyHeader: {key}}
+	return sendJSON[api.Operation](ctx, c, http.MethodPost, api.OperationsPath, query, header, bodyOf(r))
 }
 
 // bodyOf returns the JSON of r. It names a weight of 0, because gateways refuse set_weight without one.
@@ -33,7 +45,7 @@ func bodyOf(r api.OperationRequest) any {
 
 // PreviewOperation returns the plan of an operation, decoded and as JSON, without starting the operation. If the operation cannot
 // finish, the plan's verdict says so, and there is no error.
-func (c *Client) PreviewOperation(ctx context.Context, r api.OperationRequest) (*api.Plan, json.RawMessage, error) {
+func (c *Client) PreviewOperation(ctx context.Context, r api.OperationRequest) (*api.Preview, json.RawMessage, error) {
 	if err := ring.CheckZone(r.Zone); err != nil {
 		return nil, nil, exit.With(exit.Usage, err)
 	}
@@ -45,7 +57,7 @@ func (c *Client) PreviewOperation(ctx context.Context, r api.OperationRequest) (
 	} else if err != nil {
 		return nil, nil, err
 	}
-	v := &api.Plan{}
+	v := &api.Preview{}
 	return v, *raw, json.Unmarshal(*raw, v)
 }
 

@@ -24,6 +24,14 @@ func headerLines(s *Snapshot, o *Options) []line {
 	if r := s.Rebalance.Value; s.knowsMoves() && r.LimitedBy != "" {
 		lines = append(lines, append(headerLabel(""), span{"Limited by " + sanitize(r.LimitedBy), accent}).truncate(o.Width))
 	}
+	if c := s.Cluster.Value.Capacity; c != nil {
+		var clauses []line
+		for clause := range strings.SplitSeq(sanitize(c.Text()), "; ") {
+			clauses = append(clauses, styledLine(normal, clause))
+		}
+		clauses[0] = append(headerLabel("busiest"), clauses[0]...)
+		lines = append(lines, joinFitting(o.Width, "; ", clauses...))
+	}
 	return append(lines, balanceLine(s, o))
 }
 

@@ -98,6 +98,7 @@ type nodeTable struct {
 	node, state, zone, group, weight, moves              *column
 	copies, copyBar, primaries, primaryBar, note         *column
 	disk, free, reads, writes, requests, latency, failed *column
+	cpu, diskTime, space                                 *column
 }
 
 func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
@@ -108,6 +109,7 @@ func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 		copies: number("COPIES"), copyBar: &column{bars: []gauge{}},
 		primaries: number("LEADS"), primaryBar: &column{bars: []gauge{}}, note: &column{title: "NOTE"},
 		disk: number("DISK"), free: number("FREE"), reads: number("READS/S"), writes: number("WRITES/S"), requests: number("REQ/S"),
+		cpu: number("CPU"), diskTime: number("DISK TIME"), space: number("SPACE"),
 		latency: number("P99"), failed: number("ERRORS/S"),
 	}
 	to, from := moveCountsByNode(s.Rebalance.Value)
@@ -116,6 +118,7 @@ func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 		zones = append(zones, nodes[i].Zone)
 	}
 	bars, names, zoneNames := newNodeBars(s, nodes), shortNodeNames(s, o), shortenNames(zones, nameColumnWidth(o))
+	estimated := slices.ContainsFunc(nodes, func(n api.Node) bool { return n.Utilization != nil })
 	for i := range nodes {
 		n := &nodes[i]
 		t.node.addNames(strong, names, "", n.Node)
@@ -128,6 +131,7 @@ func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 		t.note.add(accent, sanitize(n.Note))
 		t.copyBar.bars, t.primaryBar.bars = append(t.copyBar.bars, bars.copies(n)), append(t.primaryBar.bars, bars.primaries(s, n))
 		t.moves.add(accent, movesText(to[n.Node], from[n.Node]))
+		t.addUtilization(n.Utilization, estimated)
 		if n.Report == nil || n.Report.Load == nil || n.Label == "down" {
 			for _, c := range []*column{t.disk, t.free, t.reads, t.writes, t.requests, t.latency, t.failed} {
 				c.add(faint, "")
@@ -144,6 +148,17 @@ func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 		t.failed.add(bad, errorsText(l.ErrorsPerSecond))
 	}
 	return t
+}
+
+// addUtilization adds how full a node is. If that is known of no node, the cells are empty, and the columns disappear.
+func (t *nodeTable) addUtilization(u *api.Utilization, estimated bool) {
+	var cpu, diskTime, space string
+	if estimated {
+		cpu, diskTime, space = u.Cells()
+	}
+	t.cpu.add(normal, cpu)
+	t.diskTime.add(normal, diskTime)
+	t.space.add(normal, space)
 }
 
 // nodeColumns returns sets of columns, the one for the widest screen first. No set has an empty column.
@@ -176,18 +191,23 @@ func narrowerColumnSets(all []*column, steps ...[]*column) [][]*column {
 func (t *nodeTable) countColumnSets() [][]*column {
 	first := []*column{t.node, t.state, t.zone, t.group, t.weight, t.copies, t.copyBar, t.primaries}
 	return slices.Concat(
-		narrowerColumnSets(slices.Concat(first, []*column{t.primaryBar, t.note, t.moves, t.disk, t.free, t.reads, t.writes, t.latency, t.failed}),
-			[]*column{t.primaryBar}),
-		narrowerColumnSets(slices.Concat(first, []*column{t.note, t.moves, t.disk, t.free, t.requests, t.latency, t.failed}),
-			[]*column{t.weight, t.disk}, []*column{t.free}, []*column{t.copyBar}, []*column{t.group}, []*column{t.latency, t.note}, []*column{t.moves}, []*column{t.zone}))
+		narrowerColumnSets(slices.Concat(first, []*column{
+			t.primaryBar, t.note, t.moves, t.cpu, t.diskTime, t.space, t.disk, t.free, t.reads, t.writes, t.latency, t.failed,
+		}), []*column{t.primaryBar}),
+		narrowerColumnSets(slices.Concat(first, []*column{
+			t.note, t.moves, t.cpu, t.diskTime, t.space, t.disk, t.free, t.requests, t.latency, t.failed,
+		}), []*column{t.weight, t.disk}, []*column{t.free}, []*column{t.copyBar}, []*column{t.diskTime, t.space},
+			[]*column{t.group}, []*column{t.latency, t.note}, []*column{t.moves}, []*column{t.zone}))
 }
 
 // loadColumnSets compare the bytes and the load with their shares.
 func (t *nodeTable) loadColumnSets(bytes, load amountColumns) [][]*column {
 	return narrowerColumnSets([]*column{
 		t.node, t.state, t.zone, t.group, t.weight, t.copies, t.primaries, t.note, t.moves,
-		bytes.value, bytes.bar, bytes.ratio, load.value, load.bar, load.ratio, t.disk, t.free, t.reads, t.writes, t.latency, t.failed,
-	}, []*column{t.reads, t.writes}, []*column{t.weight, t.disk}, []*column{bytes.bar}, []*column{load.bar}, []*column{t.free}, []*column{t.latency},
+		bytes.value, bytes.bar, bytes.ratio, load.value, load.bar, load.ratio,
+		t.cpu, t.diskTime, t.space, t.disk, t.free, t.reads, t.writes, t.latency, t.failed,
+	}, []*column{t.reads, t.writes}, []*column{t.weight, t.disk}, []*column{bytes.bar}, []*column{load.bar},
+		[]*column{t.free}, []*column{t.diskTime, t.space}, []*column{t.latency},
 		[]*column{t.group}, []*column{t.moves}, []*column{load.value}, []*column{t.note}, []*column{t.zone}, []*column{bytes.value, bytes.ratio})
 }
 

@@ -38,6 +38,9 @@ func Plain(s *Snapshot, after uint64) string {
 	for _, n := range notices(s) {
 		add("%s %s", n.name, n.text)
 	}
+	if c.Capacity != nil {
+		add("capacity %s", sanitize(c.Capacity.Text()))
+	}
 	if m := s.Members.Value; m != nil {
 		for i := range m.Nodes {
 			add("%s", plainNode(&m.Nodes[i]))
@@ -108,6 +111,10 @@ func plainNode(n *api.Node) string {
 	}
 	if n.WaitingCopies > 0 {
 		text += fmt.Sprintf(" waiting %d", n.WaitingCopies)
+	}
+	if n.Utilization != nil {
+		cpu, diskTime, space := n.Utilization.Cells()
+		text += fmt.Sprintf(" cpu %s disk-time %s space %s", cpu, diskTime, space)
 	}
 	return text
 }

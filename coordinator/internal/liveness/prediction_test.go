@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	estimate "github.com/kringdb/kring/coordinator/internal/capacity"
 	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/coordinator/internal/preview"
 	"github.com/kringdb/kring/coordinator/state"
@@ -24,10 +25,11 @@ import (
 func (w *world) previewed() *preview.Cluster {
 	c := &preview.Cluster{
 		State: w.state.Clone(), UnixMillis: w.now.UnixMilli(), Input: plan.Input{View: w.view, Out: w.out(), Rebalance: state.WithDefaults(nil)},
-		Load: func(*ring.Member) *kringv1.Load { return nil },
-		EstimateDuration: func(in plan.Input, moves []plan.Move) time.Duration {
+		Load:     func(*ring.Member) *kringv1.Load { return nil },
+		Capacity: estimate.New(&estimate.Input{Table: w.state.Table}),
+		EstimateDuration: func(in plan.Input, moves []plan.Move, load func(ring.NodeID) float64) time.Duration {
 			in.Rebalance = w.state.Control().Rebalance
-			return w.capacity.moves.LeastDuration(&in, moves, movecost.OverheadBytes)
+			return w.capacity.moves.LeastDuration(&in, moves, movecost.OverheadBytes, load)
 		},
 	}
 	w.capacity.addTo(&c.Input)

@@ -11,7 +11,7 @@ import (
 const (
 	// handoverInterval is the default time between two heartbeats of a node. The answer to each can request new handovers.
 	handoverInterval  = 200 * time.Millisecond
-	cpuShareUnderLoad = 0.4 // about what moves get of a node beside clients
+	cpuShareUnderLoad = 0.4 // about what moves get of a saturated node
 	// A copy's files and decisions take about as much CPU time as sending so many bytes.
 	copyCPUBytes = 256 << 10
 	// minSlotDuration is the least time for which a move keeps its slot, apart from the waits for its two decisions.
@@ -22,21 +22,21 @@ const (
 // no bound. copyCost counts against the rate for each snapshot. The slowest of four things sets the time:
 //
 //   - The rate of each primary, which starts slowly while there are clients.
-//   - The CPU time of each node that sends or receives.
+//   - The CPU time of each node that sends or receives. load returns how busy it is with requests meanwhile, from 0 to 1.
 //   - The slots for moves. A move keeps its slot for two decisions.
 //   - The handovers of the primaries whose copies leave.
 //
 // Each plan moves one copy of a partition, and adds the time until the next one is due.
-func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Duration {
+func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64, load func(ring.NodeID) float64) time.Duration {
 	if len(moves) == 0 {
 		return 0
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clients := m.throttle.hasClients
-	apart, share, speed := idleBatchInterval, 1.0, float64(movecost.BytesPerCoreSecond)
+	apart, share, lostToClients := idleBatchInterval, 1.0, 0.0
 	if clients {
-		apart, share, speed = GatherForClients, throttleInitialShare, speed*cpuShareUnderLoad
+		apart, share, lostToClients = GatherForClients, throttleInitialShare, 1-cpuShareUnderLoad
 	}
 	var bytes, work, sent, received, handovers nodeTotals
 	var copies, parts, all uint64
@@ -60,7 +60,8 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		copies, parts, all = copies+1, parts+own, all+charged
 		bytes.add(primary.Node, charged)
 		for _, node := range [...]ring.NodeID{primary.Node, mv.To.Node} {
-			work.add(node, uint64(float64(mv.Bytes+copyCPUBytes)/m.firstReportedCPUQuota(node, primary.Node)))
+			cores := m.firstReportedCPUQuota(node, primary.Node) * (1 - lostToClients*load(node))
+			work.add(node, uint64(float64(mv.Bytes+copyCPUBytes)/cores))
 		}
 		sent.add(primary.Node, own)
 		received.add(mv.To.Node, own)
@@ -71,7 +72,7 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 	senders := min(uint64(limits.maxPartsInCluster), uint64(len(received.byNode))*ofNode) * copies / max(parts, 1)
 	return time.Duration(plans)*minReplanInterval + max(
 		sendingTime(max(bytes.highest, all/max(senders, 1)), rate, share),
-		time.Duration(float64(work.highest)/speed*float64(time.Second)),
+		time.Duration(float64(work.highest)/movecost.BytesPerCoreSecond*float64(time.Second)),
 		time.Duration(rounds)*(2*apart+minSlotDuration),
 		time.Duration(handovers.highest/maxHandoversPerNode)*handoverInterval,
 	)

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/coordinator/internal/capacity"
 	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -27,14 +28,16 @@ type Cluster struct {
 	UnixMillis int64
 	Input      plan.Input                       // lacks Table and Preferred
 	Load       func(*ring.Member) *kringv1.Load // the newest report of a node; nil: there is none
-	// EstimateDuration estimates how long moves take.
-	EstimateDuration func(plan.Input, []plan.Move) time.Duration
+	Capacity   *capacity.Model                  // of State before the call
+	// EstimateDuration estimates how long moves take, while the nodes have these loads.
+	EstimateDuration func(plan.Input, []plan.Move, func(ring.NodeID) float64) time.Duration
 }
 
 // dryRun is an operation that was applied to Cluster.State.
 type dryRun struct {
 	op          *kringv1.Operation
 	tableBefore *ring.Table
+	openBefore  []*kringv1.Operation
 	requiredOps []*kringv1.Operation // the operations that must be done at the end
 	addedNodes  []ring.Member        // nodes that do not exist yet
 }
@@ -81,7 +84,12 @@ func (c *Cluster) DryRun(request *kringv1.Operation) (*kringv1.StartOperationRes
 	if note := c.suggestAlternative(before, t.op, copies); note != "" {
 		out.Notes = append(out.Notes, note)
 	}
-	out.DurationMillis = uint64(c.EstimateDuration(*in, outcome.Moves).Milliseconds())
+	now, then := c.Capacity.Now(), c.Capacity.After(outcome.End.Table)
+	c.addCapacity(out, t, now, then)
+	if text := zoneWarning(t, outcome); text != "" {
+		verdict.Warnings = append(verdict.Warnings, text)
+	}
+	out.DurationMillis = uint64(c.EstimateDuration(*in, outcome.Moves, now.MeanCPU(then)).Milliseconds())
 	op := proto.CloneOf(t.op)
 	op.Id, op.State, op.StartedUnixMillis, op.Moved = 0, 0, 0, nil
 	op.CopiesTotal, op.BytesTotal = out.GetCopies(), out.GetBytes()
@@ -89,7 +97,7 @@ func (c *Cluster) DryRun(request *kringv1.Operation) (*kringv1.StartOperationRes
 }
 
 // Prepare returns the command that starts an operation, with the figures of its plan. If disks lack the room for the
-// operation, Prepare also returns that obstacle.
+// operation, Prepare also returns that obstacle. It refuses an operation that overloads the nodes, unless it is forced.
 func (c *Cluster) Prepare(request *kringv1.Operation, token string) (cmd *kringv1.StartOperationCommand, obstacle string, err error) {
 	t, err := c.startOperation(request, token)
 	if err != nil {
@@ -99,6 +107,11 @@ func (c *Cluster) Prepare(request *kringv1.Operation, token string) (cmd *kringv
 	first, err := plan.Make(in)
 	if err != nil {
 		return nil, "", kverr.Newf(kverr.Internal, "plan: %v", err)
+	}
+	if !request.GetForce() {
+		if err := c.checkLoad(t, in); err != nil {
+			return nil, "", err
+		}
 	}
 	cmd = &kringv1.StartOperationCommand{Operation: proto.CloneOf(t.op), Token: token}
 	left := first.Remaining(in)
@@ -121,7 +134,7 @@ func (c *Cluster) applyDryRunRequest(request *kringv1.Operation) (*dryRun, error
 
 // startOperation starts an operation in the state. If a successor is no member yet, startOperation adds it.
 func (c *Cluster) startOperation(request *kringv1.Operation, token string) (*dryRun, error) {
-	t := &dryRun{tableBefore: c.State.Table}
+	t := &dryRun{tableBefore: c.State.Table, openBefore: c.State.Control().Open}
 	op, err := c.State.StartOperation(c.nextLogIndex(), c.UnixMillis, &kringv1.StartOperationCommand{Operation: request, Token: token})
 	if err != nil {
 		return nil, err

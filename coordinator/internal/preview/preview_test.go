@@ -26,6 +26,7 @@ type world struct {
 	*statetest.Scribe
 	t    *testing.T
 	view plan.View
+	load float32 // of each node; 0: not known
 }
 
 // newWorld forms a cluster with a node for each zone. change may modify the nodes.
@@ -71,7 +72,8 @@ func (w *world) cluster() *Cluster {
 			}
 			return &kringv1.Load{BytesOnDisk: 500 * mib, DiskFreeBytes: 1000 * mib}
 		},
-		EstimateDuration: func(plan.Input, []plan.Move) time.Duration { return time.Second },
+		Capacity:         w.capacityModel(),
+		EstimateDuration: func(plan.Input, []plan.Move, func(ring.NodeID) float64) time.Duration { return time.Second },
 	}
 }
 

@@ -172,6 +172,7 @@ func Cluster(c *kringv1.GetClusterResponse) api.Cluster {
 		ReadOnly:     c.GetSettings().GetFence().GetMode() != kringv1.Fence_MODE_UNSPECIFIED,
 		Standby:      viewStandby(c.GetStandby()),
 		Balance:      viewSpread(c.GetBalance(), c.GetSettings().GetPartitions()),
+		Capacity:     viewCapacity(c.GetCapacity()),
 		Checked:      viewChecked(c.GetNodes()),
 		Coordinators: &api.Count{Total: len(c.GetCoordinators())}, Nodes: api.Count{Total: len(c.GetNodes())},
 		Gateways: &gateways, Problems: []api.Problematic{}, NodeProblems: []api.NodeProblem{},

@@ -37,7 +37,7 @@ func Members(c *kringv1.GetClusterResponse) api.Members {
 		node.Amounts = amounts[node.Node]
 		silent := node.Report.HeartbeatMillisAgo > maxLoadAgeMillis
 		if node.IsDown() || silent || lacksLeader(c) {
-			node.Report.Load, node.Amounts = nil, nil
+			node.Report.Load, node.Amounts, node.Utilization = nil, nil, nil
 		}
 		if lacksLeader(c) {
 			markUnknown(&node)
@@ -77,7 +77,7 @@ func viewNode(n *kringv1.NodeInfo) api.Node {
 	m := ringpb.ToMember(n.GetMember())
 	v := api.Node{
 		Member:    Member(&m),
-		Primaries: int(n.GetPrimaries()), Copies: int(n.GetCopies()),
+		Primaries: int(n.GetPrimaries()), Copies: int(n.GetCopies()), Utilization: viewUtilization(n.GetUtilization()),
 		Report: &api.Report{
 			StateSince:         time.UnixMilli(n.GetStateSinceUnixMillis()).UTC(),
 			Started:            timeOf(n.GetStartedUnixMillis()),

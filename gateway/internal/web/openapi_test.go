@@ -141,6 +141,7 @@ func TestOpenAPISchemas(t *testing.T) {
 	type (
 		Probe healthView
 		Index indexView
+		Plan  api.Preview
 		Keys  struct {
 			api.Keys
 			api.KeyCount
@@ -152,7 +153,8 @@ func TestOpenAPISchemas(t *testing.T) {
 		Probe{}, Index{}, Keys{}, api.Problem{}, api.Deleted{}, api.BatchLine{}, api.BatchAnswer{}, api.BatchTotal{}, api.Change{},
 		api.Cluster{}, api.Members{}, api.Ring{}, api.Location{}, api.Copies{}, api.Busy{}, api.Usage{}, api.Check{}, api.Events{},
 		api.Offline{}, api.Overrides{}, api.Overridden{}, api.Tokens{}, api.TokenRequest{},
-		api.OperationRequest{}, api.Operations{}, api.Plan{}, api.Rebalance{}, api.DefaultTTLs{}, api.Sidelined{}, api.Primaries{}, api.PrimariesRequest{}, api.Elements{},
+		api.OperationRequest{}, api.Operations{}, Plan{},
+		api.Rebalance{}, api.DefaultTTLs{}, api.Sidelined{}, api.Primaries{}, api.PrimariesRequest{}, api.Elements{},
 	} {
 		name := reflect.TypeOf(v).Name()
 		require.NotNil(t, schemas[name], name)

@@ -40,6 +40,7 @@ func (o *operation) slots() int { return 1 + min(o.bytes, PieceBytes)*(pieceSlot
 type Usage struct {
 	Operations, Bytes uint64
 	BusyTime          time.Duration // time with at least one operation in progress
+	DataTime          time.Duration // the same without small writes to the log, which merge as the load grows
 	QueuedTime        time.Duration // time with at least one operation waiting in the node
 }
 
@@ -150,6 +151,9 @@ func (q *queue) accrueUsage() {
 	now := time.Now()
 	if q.slotsInUse > 0 {
 		q.usage.BusyTime += now.Sub(q.updatedAt)
+	}
+	if q.slotsInUse > q.running[classLog] {
+		q.usage.DataTime += now.Sub(q.updatedAt)
 	}
 	if q.queuedCount() > 0 {
 		q.usage.QueuedTime += now.Sub(q.updatedAt)

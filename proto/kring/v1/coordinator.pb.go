@@ -1733,6 +1733,7 @@ type GetClusterResponse struct {
 	Sidelining           *Sidelining                          `protobuf:"bytes,51,opt,name=sidelining,proto3" json:"sidelining,omitempty"`                                                 // only the nodes that are sidelined now
 	Balance              *Balance                             `protobuf:"bytes,100,opt,name=balance,proto3" json:"balance,omitempty"`                                                      // absent: no leader answers, or it has not measured yet
 	Standby              *StandbyNote                         `protobuf:"bytes,101,opt,name=standby,proto3" json:"standby,omitempty"`                                                      // without the names of tokens; absent: the cluster is no standby, or no leader answers
+	Capacity             *Capacity                            `protobuf:"bytes,200,opt,name=capacity,proto3" json:"capacity,omitempty"`                                                    // absent: no leader answers, or the cluster has not formed
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1903,6 +1904,13 @@ func (x *GetClusterResponse) GetBalance() *Balance {
 func (x *GetClusterResponse) GetStandby() *StandbyNote {
 	if x != nil {
 		return x.Standby
+	}
+	return nil
+}
+
+func (x *GetClusterResponse) GetCapacity() *Capacity {
+	if x != nil {
+		return x.Capacity
 	}
 	return nil
 }
@@ -2183,6 +2191,7 @@ type NodeInfo struct {
 	StartedUnixMillis      int64                  `protobuf:"varint,13,opt,name=started_unix_millis,json=startedUnixMillis,proto3" json:"started_unix_millis,omitempty"` // of the process, by its own clock; 0: not known
 	NewestLevel            uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                     // as in RegisterRequest
 	Version                string                 `protobuf:"bytes,40,opt,name=version,proto3" json:"version,omitempty"`                                                 // of the running program; empty: not known
+	Utilization            *Utilization           `protobuf:"bytes,200,opt,name=utilization,proto3" json:"utilization,omitempty"`                                        // absent: not known
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -2334,6 +2343,13 @@ func (x *NodeInfo) GetVersion() string {
 		return x.Version
 	}
 	return ""
+}
+
+func (x *NodeInfo) GetUtilization() *Utilization {
+	if x != nil {
+		return x.Utilization
+	}
+	return nil
 }
 
 type GatewayInfo struct {
@@ -3197,7 +3213,7 @@ var File_kring_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/error.proto\x1a\x14kring/v1/fence.proto\x1a\x15kring/v1/health.proto\x1a\x16kring/v1/history.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xfd\x01\n" +
+	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x17kring/v1/capacity.proto\x1a\x14kring/v1/error.proto\x1a\x14kring/v1/fence.proto\x1a\x15kring/v1/health.proto\x1a\x16kring/v1/history.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xfd\x01\n" +
 	"\x0fRegisterRequest\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\x1d\n" +
 	"\n" +
@@ -3361,7 +3377,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\ffrom_version\x18\x01 \x01(\x04R\vfromVersion\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\"\x13\n" +
-	"\x11GetClusterRequest\"\xdd\b\n" +
+	"\x11GetClusterRequest\"\x8e\t\n" +
 	"\x12GetClusterResponse\x12.\n" +
 	"\bsettings\x18\x01 \x01(\v2\x12.kring.v1.SettingsR\bsettings\x12#\n" +
 	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\x12\x16\n" +
@@ -3388,7 +3404,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"sidelining\x183 \x01(\v2\x14.kring.v1.SideliningR\n" +
 	"sidelining\x12+\n" +
 	"\abalance\x18d \x01(\v2\x11.kring.v1.BalanceR\abalance\x12/\n" +
-	"\astandby\x18e \x01(\v2\x15.kring.v1.StandbyNoteR\astandby\x1a@\n" +
+	"\astandby\x18e \x01(\v2\x15.kring.v1.StandbyNoteR\astandby\x12/\n" +
+	"\bcapacity\x18\xc8\x01 \x01(\v2\x12.kring.v1.CapacityR\bcapacity\x1a@\n" +
 	"\x0eMemberIdentity\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x1aQ\n" +
@@ -3414,7 +3431,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\rapplied_index\x18\x05 \x01(\x04R\fappliedIndex\x12.\n" +
 	"\x13started_unix_millis\x18\x06 \x01(\x03R\x11startedUnixMillis\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x18\n" +
-	"\aversion\x18( \x01(\tR\aversion\"\xf2\x04\n" +
+	"\aversion\x18( \x01(\tR\aversion\"\xac\x05\n" +
 	"\bNodeInfo\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\"\n" +
 	"\x04load\x18\x02 \x01(\v2\x0e.kring.v1.LoadR\x04load\x129\n" +
@@ -3434,7 +3451,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x04down\x18\x0f \x01(\bH\x00R\x04down\x88\x01\x01\x12.\n" +
 	"\x13started_unix_millis\x18\r \x01(\x03R\x11startedUnixMillis\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x18\n" +
-	"\aversion\x18( \x01(\tR\aversionB\a\n" +
+	"\aversion\x18( \x01(\tR\aversion\x128\n" +
+	"\vutilization\x18\xc8\x01 \x01(\v2\x15.kring.v1.UtilizationR\vutilizationB\a\n" +
 	"\x05_down\"\x9c\x02\n" +
 	"\vGatewayInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
@@ -3587,8 +3605,10 @@ var file_kring_v1_coordinator_proto_goTypes = []any{
 	(*Sidelining)(nil),                        // 55: kring.v1.Sidelining
 	(*Balance)(nil),                           // 56: kring.v1.Balance
 	(*StandbyNote)(nil),                       // 57: kring.v1.StandbyNote
-	(ErrorCode)(0),                            // 58: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 59: kring.v1.WatchRingResponse
+	(*Capacity)(nil),                          // 58: kring.v1.Capacity
+	(*Utilization)(nil),                       // 59: kring.v1.Utilization
+	(ErrorCode)(0),                            // 60: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 61: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	39, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
@@ -3634,48 +3654,50 @@ var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	55, // 40: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
 	56, // 41: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
 	57, // 42: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
-	19, // 43: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	39, // 44: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	8,  // 45: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	5,  // 46: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
-	1,  // 47: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	51, // 48: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	50, // 49: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	51, // 50: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	50, // 51: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	35, // 52: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	36, // 53: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	37, // 54: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	38, // 55: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	51, // 56: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	51, // 57: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	58, // 58: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	50, // 59: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	51, // 60: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	58, // 61: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 62: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 63: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	14, // 64: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	16, // 65: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	17, // 66: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	26, // 67: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	28, // 68: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	30, // 69: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	20, // 70: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 71: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	9,  // 72: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	15, // 73: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	59, // 74: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	18, // 75: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	27, // 76: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	29, // 77: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	31, // 78: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	21, // 79: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	71, // [71:80] is the sub-list for method output_type
-	62, // [62:71] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	58, // 43: kring.v1.GetClusterResponse.capacity:type_name -> kring.v1.Capacity
+	19, // 44: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	39, // 45: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	8,  // 46: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	59, // 47: kring.v1.NodeInfo.utilization:type_name -> kring.v1.Utilization
+	5,  // 48: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
+	1,  // 49: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	51, // 50: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	50, // 51: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	51, // 52: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	50, // 53: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	35, // 54: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	36, // 55: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	37, // 56: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	38, // 57: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	51, // 58: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	51, // 59: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	60, // 60: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	50, // 61: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	51, // 62: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	60, // 63: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 64: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 65: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	14, // 66: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	16, // 67: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	17, // 68: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	26, // 69: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	28, // 70: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	30, // 71: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	20, // 72: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 73: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	9,  // 74: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	15, // 75: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	61, // 76: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	18, // 77: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	27, // 78: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	29, // 79: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	31, // 80: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	21, // 81: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	73, // [73:82] is the sub-list for method output_type
+	64, // [64:73] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -3686,6 +3708,7 @@ func file_kring_v1_coordinator_proto_init() {
 	file_kring_v1_access_proto_init()
 	file_kring_v1_backup_proto_init()
 	file_kring_v1_balance_proto_init()
+	file_kring_v1_capacity_proto_init()
 	file_kring_v1_error_proto_init()
 	file_kring_v1_fence_proto_init()
 	file_kring_v1_health_proto_init()

@@ -340,6 +340,7 @@ type Operation struct {
 	Add             uint32  `protobuf:"varint,56,opt,name=add,proto3" json:"add,omitempty"`                                // rebalance: nodes that do not exist yet, with weight and zone if those are set
 	GroupSize       uint32  `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`   // set groups; 0: none
 	GroupSizeBefore uint32  `protobuf:"varint,71,opt,name=group_size_before,json=groupSizeBefore,proto3" json:"group_size_before,omitempty"`
+	Force           bool    `protobuf:"varint,200,opt,name=force,proto3" json:"force,omitempty"` // only in a request: drain or remove although that overloads the remaining nodes
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -582,6 +583,13 @@ func (x *Operation) GetGroupSizeBefore() uint32 {
 		return x.GroupSizeBefore
 	}
 	return 0
+}
+
+func (x *Operation) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 // Amount is a number of copies with their estimated size.
@@ -950,6 +958,7 @@ type Verdict struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Obstacle      string                 `protobuf:"bytes,1,opt,name=obstacle,proto3" json:"obstacle,omitempty"` // why the operation cannot finish, and the remedy; empty: it can
 	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Overload      string                 `protobuf:"bytes,200,opt,name=overload,proto3" json:"overload,omitempty"` // why the operation is refused unless it is forced; it is also among the warnings
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -998,19 +1007,28 @@ func (x *Verdict) GetWarnings() []string {
 	return nil
 }
 
+func (x *Verdict) GetOverload() string {
+	if x != nil {
+		return x.Overload
+	}
+	return ""
+}
+
 type NodeBalance struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	NodeId          string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	CopiesBefore    uint32                 `protobuf:"varint,2,opt,name=copies_before,json=copiesBefore,proto3" json:"copies_before,omitempty"`
-	CopiesAfter     uint32                 `protobuf:"varint,3,opt,name=copies_after,json=copiesAfter,proto3" json:"copies_after,omitempty"`
-	PrimariesBefore uint32                 `protobuf:"varint,4,opt,name=primaries_before,json=primariesBefore,proto3" json:"primaries_before,omitempty"`
-	PrimariesAfter  uint32                 `protobuf:"varint,5,opt,name=primaries_after,json=primariesAfter,proto3" json:"primaries_after,omitempty"`
-	Share           float64                `protobuf:"fixed64,6,opt,name=share,proto3" json:"share,omitempty"`                      // of all copies, by weight and zones
-	Bytes           *NodeBytes             `protobuf:"bytes,50,opt,name=bytes,proto3" json:"bytes,omitempty"`                       // only in a dry run
-	DiskUsed        *NodeBytes             `protobuf:"bytes,51,opt,name=disk_used,json=diskUsed,proto3" json:"disk_used,omitempty"` // likewise, by the node's own files; absent: the node has not reported its disk
-	DiskFree        *NodeBytes             `protobuf:"bytes,52,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"` // likewise
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	NodeId            string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	CopiesBefore      uint32                 `protobuf:"varint,2,opt,name=copies_before,json=copiesBefore,proto3" json:"copies_before,omitempty"`
+	CopiesAfter       uint32                 `protobuf:"varint,3,opt,name=copies_after,json=copiesAfter,proto3" json:"copies_after,omitempty"`
+	PrimariesBefore   uint32                 `protobuf:"varint,4,opt,name=primaries_before,json=primariesBefore,proto3" json:"primaries_before,omitempty"`
+	PrimariesAfter    uint32                 `protobuf:"varint,5,opt,name=primaries_after,json=primariesAfter,proto3" json:"primaries_after,omitempty"`
+	Share             float64                `protobuf:"fixed64,6,opt,name=share,proto3" json:"share,omitempty"`                                                  // of all copies, by weight and zones
+	Bytes             *NodeBytes             `protobuf:"bytes,50,opt,name=bytes,proto3" json:"bytes,omitempty"`                                                   // only in a dry run
+	DiskUsed          *NodeBytes             `protobuf:"bytes,51,opt,name=disk_used,json=diskUsed,proto3" json:"disk_used,omitempty"`                             // likewise, by the node's own files; absent: the node has not reported its disk
+	DiskFree          *NodeBytes             `protobuf:"bytes,52,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`                             // likewise
+	UtilizationBefore *Utilization           `protobuf:"bytes,200,opt,name=utilization_before,json=utilizationBefore,proto3" json:"utilization_before,omitempty"` // only in a dry run; absent: not known
+	UtilizationAfter  *Utilization           `protobuf:"bytes,201,opt,name=utilization_after,json=utilizationAfter,proto3" json:"utilization_after,omitempty"`    // likewise
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NodeBalance) Reset() {
@@ -1102,6 +1120,20 @@ func (x *NodeBalance) GetDiskUsed() *NodeBytes {
 func (x *NodeBalance) GetDiskFree() *NodeBytes {
 	if x != nil {
 		return x.DiskFree
+	}
+	return nil
+}
+
+func (x *NodeBalance) GetUtilizationBefore() *Utilization {
+	if x != nil {
+		return x.UtilizationBefore
+	}
+	return nil
+}
+
+func (x *NodeBalance) GetUtilizationAfter() *Utilization {
+	if x != nil {
+		return x.UtilizationAfter
 	}
 	return nil
 }
@@ -2799,7 +2831,7 @@ var File_kring_v1_operations_proto protoreflect.FileDescriptor
 
 const file_kring_v1_operations_proto_rawDesc = "" +
 	"\n" +
-	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xb5\b\n" +
+	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x17kring/v1/capacity.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xcc\b\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.kring.v1.OperationKindR\x04kind\x12\x17\n" +
@@ -2835,7 +2867,8 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x03add\x188 \x01(\rR\x03add\x12\x1d\n" +
 	"\n" +
 	"group_size\x18F \x01(\rR\tgroupSize\x12*\n" +
-	"\x11group_size_before\x18G \x01(\rR\x0fgroupSizeBefore\"N\n" +
+	"\x11group_size_before\x18G \x01(\rR\x0fgroupSizeBefore\x12\x15\n" +
+	"\x05force\x18\xc8\x01 \x01(\bR\x05force\"N\n" +
 	"\x06Amount\x12\x16\n" +
 	"\x06copies\x18\x01 \x01(\rR\x06copies\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x16\n" +
@@ -2866,10 +2899,11 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x05nodes\x18\x04 \x03(\v2\x15.kring.v1.NodeBalanceR\x05nodes\x12+\n" +
 	"\x05moves\x18\x05 \x03(\v2\x15.kring.v1.PlannedMoveR\x05moves\x12\x14\n" +
 	"\x05notes\x18\x06 \x03(\tR\x05notes\x12+\n" +
-	"\averdict\x182 \x01(\v2\x11.kring.v1.VerdictR\averdict\"A\n" +
+	"\averdict\x182 \x01(\v2\x11.kring.v1.VerdictR\averdict\"^\n" +
 	"\aVerdict\x12\x1a\n" +
 	"\bobstacle\x18\x01 \x01(\tR\bobstacle\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xe7\x02\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12\x1b\n" +
+	"\boverload\x18\xc8\x01 \x01(\tR\boverload\"\xf3\x03\n" +
 	"\vNodeBalance\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12#\n" +
 	"\rcopies_before\x18\x02 \x01(\rR\fcopiesBefore\x12!\n" +
@@ -2879,7 +2913,9 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x05share\x18\x06 \x01(\x01R\x05share\x12)\n" +
 	"\x05bytes\x182 \x01(\v2\x13.kring.v1.NodeBytesR\x05bytes\x120\n" +
 	"\tdisk_used\x183 \x01(\v2\x13.kring.v1.NodeBytesR\bdiskUsed\x120\n" +
-	"\tdisk_free\x184 \x01(\v2\x13.kring.v1.NodeBytesR\bdiskFree\"9\n" +
+	"\tdisk_free\x184 \x01(\v2\x13.kring.v1.NodeBytesR\bdiskFree\x12E\n" +
+	"\x12utilization_before\x18\xc8\x01 \x01(\v2\x15.kring.v1.UtilizationR\x11utilizationBefore\x12C\n" +
+	"\x11utilization_after\x18\xc9\x01 \x01(\v2\x15.kring.v1.UtilizationR\x10utilizationAfter\"9\n" +
 	"\tNodeBytes\x12\x16\n" +
 	"\x06before\x18\x01 \x01(\x04R\x06before\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\"}\n" +
@@ -3132,10 +3168,11 @@ var file_kring_v1_operations_proto_goTypes = []any{
 	(*SetDefaultTTLResponse)(nil),   // 34: kring.v1.SetDefaultTTLResponse
 	(*SetPrimaryZonesRequest)(nil),  // 35: kring.v1.SetPrimaryZonesRequest
 	(*SetPrimaryZonesResponse)(nil), // 36: kring.v1.SetPrimaryZonesResponse
-	(*Replica)(nil),                 // 37: kring.v1.Replica
-	(*DefaultTTL)(nil),              // 38: kring.v1.DefaultTTL
-	(*SetSidelineRequest)(nil),      // 39: kring.v1.SetSidelineRequest
-	(*SetSidelineResponse)(nil),     // 40: kring.v1.SetSidelineResponse
+	(*Utilization)(nil),             // 37: kring.v1.Utilization
+	(*Replica)(nil),                 // 38: kring.v1.Replica
+	(*DefaultTTL)(nil),              // 39: kring.v1.DefaultTTL
+	(*SetSidelineRequest)(nil),      // 40: kring.v1.SetSidelineRequest
+	(*SetSidelineResponse)(nil),     // 41: kring.v1.SetSidelineResponse
 }
 var file_kring_v1_operations_proto_depIdxs = []int32{
 	0,  // 0: kring.v1.Operation.kind:type_name -> kring.v1.OperationKind
@@ -3153,47 +3190,49 @@ var file_kring_v1_operations_proto_depIdxs = []int32{
 	12, // 12: kring.v1.NodeBalance.bytes:type_name -> kring.v1.NodeBytes
 	12, // 13: kring.v1.NodeBalance.disk_used:type_name -> kring.v1.NodeBytes
 	12, // 14: kring.v1.NodeBalance.disk_free:type_name -> kring.v1.NodeBytes
-	1,  // 15: kring.v1.ChangeOperationRequest.state:type_name -> kring.v1.OperationState
-	4,  // 16: kring.v1.ChangeOperationResponse.operation:type_name -> kring.v1.Operation
-	6,  // 17: kring.v1.ListOperationsResponse.operations:type_name -> kring.v1.OperationProgress
-	19, // 18: kring.v1.Rebalance.guard:type_name -> kring.v1.Guard
-	18, // 19: kring.v1.SetRebalanceRequest.rebalance:type_name -> kring.v1.Rebalance
-	18, // 20: kring.v1.SetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
-	18, // 21: kring.v1.GetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
-	24, // 22: kring.v1.GetRebalanceResponse.transfers:type_name -> kring.v1.Transfer
-	25, // 23: kring.v1.GetRebalanceResponse.clients:type_name -> kring.v1.ClientLatency
-	11, // 24: kring.v1.GetRebalanceResponse.nodes:type_name -> kring.v1.NodeBalance
-	18, // 25: kring.v1.GetRebalanceResponse.chosen:type_name -> kring.v1.Rebalance
-	31, // 26: kring.v1.Transfer.account:type_name -> kring.v1.MoveAccount
-	28, // 27: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
-	2,  // 28: kring.v1.Event.type:type_name -> kring.v1.Event.Type
-	37, // 29: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
-	3,  // 30: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
-	38, // 31: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
-	38, // 32: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
-	7,  // 33: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
-	14, // 34: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
-	16, // 35: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
-	20, // 36: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
-	33, // 37: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
-	39, // 38: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
-	35, // 39: kring.v1.OperationsService.SetPrimaryZones:input_type -> kring.v1.SetPrimaryZonesRequest
-	22, // 40: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
-	26, // 41: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
-	8,  // 42: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
-	15, // 43: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
-	17, // 44: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
-	21, // 45: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
-	34, // 46: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
-	40, // 47: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
-	36, // 48: kring.v1.OperationsService.SetPrimaryZones:output_type -> kring.v1.SetPrimaryZonesResponse
-	23, // 49: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
-	27, // 50: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
-	42, // [42:51] is the sub-list for method output_type
-	33, // [33:42] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	37, // 15: kring.v1.NodeBalance.utilization_before:type_name -> kring.v1.Utilization
+	37, // 16: kring.v1.NodeBalance.utilization_after:type_name -> kring.v1.Utilization
+	1,  // 17: kring.v1.ChangeOperationRequest.state:type_name -> kring.v1.OperationState
+	4,  // 18: kring.v1.ChangeOperationResponse.operation:type_name -> kring.v1.Operation
+	6,  // 19: kring.v1.ListOperationsResponse.operations:type_name -> kring.v1.OperationProgress
+	19, // 20: kring.v1.Rebalance.guard:type_name -> kring.v1.Guard
+	18, // 21: kring.v1.SetRebalanceRequest.rebalance:type_name -> kring.v1.Rebalance
+	18, // 22: kring.v1.SetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
+	18, // 23: kring.v1.GetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
+	24, // 24: kring.v1.GetRebalanceResponse.transfers:type_name -> kring.v1.Transfer
+	25, // 25: kring.v1.GetRebalanceResponse.clients:type_name -> kring.v1.ClientLatency
+	11, // 26: kring.v1.GetRebalanceResponse.nodes:type_name -> kring.v1.NodeBalance
+	18, // 27: kring.v1.GetRebalanceResponse.chosen:type_name -> kring.v1.Rebalance
+	31, // 28: kring.v1.Transfer.account:type_name -> kring.v1.MoveAccount
+	28, // 29: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
+	2,  // 30: kring.v1.Event.type:type_name -> kring.v1.Event.Type
+	38, // 31: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
+	3,  // 32: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
+	39, // 33: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
+	39, // 34: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
+	7,  // 35: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
+	14, // 36: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
+	16, // 37: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
+	20, // 38: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
+	33, // 39: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
+	40, // 40: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
+	35, // 41: kring.v1.OperationsService.SetPrimaryZones:input_type -> kring.v1.SetPrimaryZonesRequest
+	22, // 42: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
+	26, // 43: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
+	8,  // 44: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
+	15, // 45: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
+	17, // 46: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
+	21, // 47: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
+	34, // 48: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
+	41, // 49: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
+	36, // 50: kring.v1.OperationsService.SetPrimaryZones:output_type -> kring.v1.SetPrimaryZonesResponse
+	23, // 51: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
+	27, // 52: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
+	44, // [44:53] is the sub-list for method output_type
+	35, // [35:44] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_operations_proto_init() }
@@ -3201,6 +3240,7 @@ func file_kring_v1_operations_proto_init() {
 	if File_kring_v1_operations_proto != nil {
 		return
 	}
+	file_kring_v1_capacity_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_sideline_proto_init()
 	type x struct{}

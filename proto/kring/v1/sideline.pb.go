@@ -34,6 +34,7 @@ type Delays struct {
 	Millicores       uint32                 `protobuf:"varint,7,opt,name=millicores,proto3" json:"millicores,omitempty"`                                     // that the node may use; 0: not reported
 	NetworkKilobytes uint32                 `protobuf:"varint,8,opt,name=network_kilobytes,json=networkKilobytes,proto3" json:"network_kilobytes,omitempty"` // a second, in the busier direction of the node's link; 0: not reported
 	Disk             *Delays_Disk           `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`
+	Work             *Work                  `protobuf:"bytes,200,opt,name=work,proto3" json:"work,omitempty"` // absent in the first report, and up to 0.13.0
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -127,6 +128,13 @@ func (x *Delays) GetNetworkKilobytes() uint32 {
 func (x *Delays) GetDisk() *Delays_Disk {
 	if x != nil {
 		return x.Disk
+	}
+	return nil
+}
+
+func (x *Delays) GetWork() *Work {
+	if x != nil {
+		return x.Work
 	}
 	return nil
 }
@@ -668,7 +676,7 @@ var File_kring_v1_sideline_proto protoreflect.FileDescriptor
 
 const file_kring_v1_sideline_proto_rawDesc = "" +
 	"\n" +
-	"\x17kring/v1/sideline.proto\x12\bkring.v1\"\xa0\x05\n" +
+	"\x17kring/v1/sideline.proto\x12\bkring.v1\x1a\x17kring/v1/capacity.proto\"\xc5\x05\n" +
 	"\x06Delays\x12+\n" +
 	"\x05peers\x18\x01 \x03(\v2\x15.kring.v1.Delays.PeerR\x05peers\x12\x1f\n" +
 	"\vsync_micros\x18\x02 \x01(\rR\n" +
@@ -682,7 +690,8 @@ const file_kring_v1_sideline_proto_rawDesc = "" +
 	"millicores\x18\a \x01(\rR\n" +
 	"millicores\x12+\n" +
 	"\x11network_kilobytes\x18\b \x01(\rR\x10networkKilobytes\x12)\n" +
-	"\x04disk\x18\x14 \x01(\v2\x15.kring.v1.Delays.DiskR\x04disk\x1a\x8e\x01\n" +
+	"\x04disk\x18\x14 \x01(\v2\x15.kring.v1.Delays.DiskR\x04disk\x12#\n" +
+	"\x04work\x18\xc8\x01 \x01(\v2\x0e.kring.v1.WorkR\x04work\x1a\x8e\x01\n" +
 	"\x04Disk\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\rR\n" +
@@ -748,18 +757,20 @@ var file_kring_v1_sideline_proto_goTypes = []any{
 	(*SetSidelineResponse)(nil), // 5: kring.v1.SetSidelineResponse
 	(*Delays_Disk)(nil),         // 6: kring.v1.Delays.Disk
 	(*Delays_Peer)(nil),         // 7: kring.v1.Delays.Peer
+	(*Work)(nil),                // 8: kring.v1.Work
 }
 var file_kring_v1_sideline_proto_depIdxs = []int32{
 	7, // 0: kring.v1.Delays.peers:type_name -> kring.v1.Delays.Peer
 	6, // 1: kring.v1.Delays.disk:type_name -> kring.v1.Delays.Disk
-	1, // 2: kring.v1.Sidelining.nodes:type_name -> kring.v1.Sideline
-	1, // 3: kring.v1.SidelineCommand.begin:type_name -> kring.v1.Sideline
-	2, // 4: kring.v1.SetSidelineResponse.sidelining:type_name -> kring.v1.Sidelining
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	8, // 2: kring.v1.Delays.work:type_name -> kring.v1.Work
+	1, // 3: kring.v1.Sidelining.nodes:type_name -> kring.v1.Sideline
+	1, // 4: kring.v1.SidelineCommand.begin:type_name -> kring.v1.Sideline
+	2, // 5: kring.v1.SetSidelineResponse.sidelining:type_name -> kring.v1.Sidelining
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_sideline_proto_init() }
@@ -767,6 +778,7 @@ func file_kring_v1_sideline_proto_init() {
 	if File_kring_v1_sideline_proto != nil {
 		return
 	}
+	file_kring_v1_capacity_proto_init()
 	file_kring_v1_sideline_proto_msgTypes[3].OneofWrappers = []any{
 		(*SidelineCommand_Begin)(nil),
 		(*SidelineCommand_End)(nil),

@@ -23,6 +23,9 @@ down soon; a "leaving" one is shutting down cleanly. No request waits for a "sid
 after + counts those that are catching up. The copies of a node that is down or full are "waiting". If the cluster has
 groups, GROUP shows which nodes share their partitions.
 
+CPU, DISK TIME and SPACE show the present load of a node in percent of what it could serve. CPU is an estimate, and
+usually far below what "top" shows, because a node with time to spare batches less.
+
 A ? stands for what is not known, such as the load of a node that is down, or a version up to 0.13.0. Without a
 leading coordinator, the state of the nodes is "unknown" too.`
 
@@ -46,7 +49,7 @@ func printMembers(w io.Writer, m *api.Members) error {
 		return slices.Insert(row, 5, cell)
 	}
 	header := []string{"ID", "ROLE", "ADDRESS", "STATE", "ZONE", "COPIES", "LEADS", "READS/S", "WRITES/S", "DISK"}
-	header = append(withGroup(header, "GROUP"), "VERSION")
+	header = append(withGroup(header, "GROUP"), "CPU", "DISK TIME", "SPACE", "VERSION")
 	add := func(version string, cells ...string) {
 		row := make([]string, len(header))
 		copy(row, cells)
@@ -66,7 +69,8 @@ func printMembers(w io.Writer, m *api.Members) error {
 	for i := range m.Nodes {
 		n := &m.Nodes[i]
 		row := []string{n.Node, "node", n.Address, nodeState(n), n.Zone, copiesText(n), strconv.Itoa(n.Primaries)}
-		row = append(row, loadCells(n)...)
+		cpu, diskTime, space := n.Utilization.Cells()
+		row = append(append(row, loadCells(n)...), cpu, diskTime, space)
 		add(cmp.Or(n.Report, &api.Report{}).Version, withGroup(row, output.Group(n.Group))...)
 	}
 	for _, g := range m.Gateways {

@@ -31,6 +31,9 @@ const statusHelp = `Show the health of the cluster, what is wrong, and what help
   forming    the cluster waits for its first members
   unknown    no leading coordinator answers; reads and writes continue
 
+"capacity" names the scarcest resource of the busiest node: CPU, disk time or disk space. It also estimates the highest
+load after the loss of one node. Above 100%, a warning says how many nodes to add.
+
 Nodes with problems are down, "suspect" (late with heartbeats, perhaps down), "leaving" (shutting down cleanly),
 "sidelined" (slow, so no request waits for it), "full" (out of disk space, so writes continue without it) or "joining" (catching
 up with missed writes). Partitions with problems are
@@ -100,6 +103,7 @@ func printStatus(w io.Writer, c *api.Cluster, more ...[]string) error {
 		add("partitions", "%d, %s each, %d needed to write",
 			c.Partitions.Total, wording.Plural(c.Settings.Replicas, "copy"), c.Settings.MinInSync)
 		add("table", "version %d", c.TableVersion)
+		rows = append(rows, output.WrappedRows("capacity", c.Capacity.Text())...)
 	}
 	if c.Primaries != nil {
 		rows = append(rows, output.WrappedRows("primaries", cli.PrimariesText(c.Primaries))...)

@@ -14,6 +14,8 @@ import (
 
 const multipleNodesHelp = `
 
+The cluster refuses the change if the remaining nodes could not carry the present load, unless you pass --force.
+
 If several nodes must go, name them all. One operation plans them together, so no copy moves to a node that leaves too.`
 
 func newDrain() *cobra.Command {
@@ -23,7 +25,7 @@ func newDrain() *cobra.Command {
 with "kring undrain". If you only stop it, it counts as down, also in alerts. Each copy is complete on another node
 before NODE deletes it. The command fails if too few other nodes are up for the number of copies.` + multipleNodesHelp,
 		example:      "  kring drain n3 --dry-run\n  kring drain n3 --wait\n  kring drain n4 n5 --wait",
-		buildRequest: nodeRequest("drain"),
+		buildRequest: nodeRequest("drain"), canOverload: true,
 	}.command()
 }
 
@@ -51,6 +53,7 @@ func newRemove() *cobra.Command {
 re-replicated from the others. The cluster refuses its data directory from then on: empty it before the node joins
 again. Until the last copy has moved, you can undo this with "kring operation cancel".` + multipleNodesHelp,
 		example: "  kring remove n3 --dry-run\n  kring remove n3 --yes --wait\n  kring remove n4 n5 --yes --wait", buildRequest: nodeRequest("remove"),
+		canOverload: true,
 	}.command()
 }
 

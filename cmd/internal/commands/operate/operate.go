@@ -23,7 +23,8 @@ const operateHelp = `
 The command returns once the coordinators have accepted the operation. Copies move afterwards, while requests continue.
 --wait shows the progress until the end. If you interrupt it, or a --timeout that you have set passes, the command fails
 and the operation continues. --dry-run changes nothing: it shows
-what would move, why, how long that takes, and each node before and after. It fails if the change cannot finish.`
+what would move, why, how long that takes, and each node before and after. It fails if the change cannot finish
+or would be refused.`
 
 // operationCommand is a command that starts an operation.
 type operationCommand struct {
@@ -31,6 +32,7 @@ type operationCommand struct {
 	minArgs, maxArgs          int
 	argNames                  string // names of the arguments, for error messages
 	needsConfirmation         bool   // the operation cannot be undone
+	canOverload               bool   // the cluster may refuse the operation without --force
 	// registerFlags adds the command's own flags; may be nil
 	registerFlags func(cmd *cobra.Command)
 	// buildRequest returns the operation to start
@@ -43,6 +45,7 @@ type operationCommand struct {
 type operateFlags struct {
 	cli.ClientFlags
 	dryRun, wait, yes bool
+	force             bool
 	format            string
 	idempotencyKey    string
 }
@@ -78,6 +81,9 @@ func (o operationCommand) command() *cobra.Command {
 	if o.needsConfirmation {
 		f.BoolVarP(&flags.yes, "yes", "y", false, "do not ask for confirmation")
 	}
+	if o.canOverload {
+		f.BoolVar(&flags.force, "force", false, "start even if the remaining nodes could not carry the present load")
+	}
 	if o.registerFlags != nil {
 		o.registerFlags(cmd)
 	}
@@ -92,14 +98,17 @@ func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clie
 		}
 	}
 	if f.dryRun {
-		return dryRun(ctx, cmd, c, r, f.Timeout, f.format)
+		return f.printDryRun(ctx, cmd, c, r)
 	}
 	if confirm {
 		plan, _, err := fetchPlan(ctx, c, r, f.Timeout)
 		if err != nil {
 			return err
 		}
-		if err := printPlan(cmd.ErrOrStderr(), r, plan); err != nil {
+		if err := printPlan(cmd.ErrOrStderr(), r, plan, f.force); err != nil {
+			return err
+		}
+		if err := overloadError(&r, plan, f.force); err != nil {
 			return err
 		}
 		if err := cli.Confirm(cmd, "Continue?"); err != nil {
@@ -109,7 +118,13 @@ func (f *operateFlags) run(ctx context.Context, cmd *cobra.Command, c *rest.Clie
 	ctx, cancel := f.WaitContext(ctx, cmd)
 	defer cancel()
 	key := cmp.Or(f.idempotencyKey, rand.Text())
-	op, err := cli.CallWithTimeout(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) { return c.StartOperation(ctx, r, key) })
+	start := c.StartOperation
+	if f.force {
+		start = c.ForceOperation
+	}
+	op, err := cli.CallWithTimeout(ctx, f.Timeout, func(ctx context.Context) (*api.Operation, error) {
+		return start(ctx, r, key)
+	})
 	if err != nil {
 		return err
 	}

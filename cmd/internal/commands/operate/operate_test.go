@@ -62,13 +62,13 @@ func (f *fakeOperations) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/v1/cluster/rebalance":
 		answer(200, api.Rebalance{Settings: f.limits, Transfers: []api.Transfer{{Partition: 7, From: "n3", To: "n4", Reason: "drain", Phase: "snapshot"}}})
 	case strings.Contains(r.URL.RawQuery, "dry_run") && strings.Contains(string(body), "n4"):
-		answer(409, api.Problem{Code: "conflict", Outcome: "none", Plan: &api.Plan{
+		answer(409, api.Problem{Code: "conflict", Outcome: "none", Plan: &api.Preview{Plan: api.Plan{
 			Nodes: []api.Balance{
 				{Node: "n3", CopiesBefore: 2, CopiesAfter: 2, Bytes: &api.Sizes{Before: 7, After: 7}, DiskFree: &api.Sizes{Before: 9, After: 9}},
 				{Node: "n4", Bytes: &api.Sizes{}},
 			},
 			Verdict: &api.Verdict{Obstacle: "no room", Warnings: []string{"zone a"}},
-		}})
+		}}})
 	case strings.Contains(r.URL.RawQuery, "dry_run"):
 		answer(200, map[string]any{
 			"copies": 10, "bytes": 10 << 20, "duration_ms": 90000, "notes": []string{"n3 gives its copies away"},

@@ -20,31 +20,53 @@ import (
 )
 
 // fetchPlan returns the plan of an operation, decoded and as JSON.
-func fetchPlan(ctx context.Context, c *rest.Client, r api.OperationRequest, timeout time.Duration) (*api.Plan, json.RawMessage, error) {
+func fetchPlan(
+	ctx context.Context, c *rest.Client, r api.OperationRequest, timeout time.Duration,
+) (*api.Preview, json.RawMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return c.PreviewOperation(ctx, r)
 }
 
-// dryRun prints the plan of an operation. It returns an error if the operation cannot finish.
+// dryRun is printDryRun for a command without operateFlags.
 func dryRun(ctx context.Context, cmd *cobra.Command, c *rest.Client, r api.OperationRequest, timeout time.Duration, format string) error {
-	plan, raw, err := fetchPlan(ctx, c, r, timeout)
+	flags := operateFlags{format: format}
+	flags.Timeout = timeout
+	return flags.printDryRun(ctx, cmd, c, r)
+}
+
+// printDryRun prints the plan of an operation. It returns an error if the operation cannot finish or would be refused.
+func (f *operateFlags) printDryRun(
+	ctx context.Context, cmd *cobra.Command, c *rest.Client, r api.OperationRequest,
+) error {
+	plan, raw, err := fetchPlan(ctx, c, r, f.Timeout)
 	if err != nil {
 		return err
 	}
-	if format == output.JSON {
+	if f.format == output.JSON {
 		err = output.WriteJSON(cmd.OutOrStdout(), raw)
 	} else {
-		err = printPlan(cmd.OutOrStdout(), r, plan)
+		err = printPlan(cmd.OutOrStdout(), r, plan, f.force)
 	}
-	if v := plan.Verdict; err == nil && v != nil && !v.Finishes {
+	if err != nil {
+		return err
+	}
+	if v := plan.Verdict; v != nil && !v.Finishes {
 		return errors.New(operationText(&r) + " cannot finish: " + output.Printable(v.Obstacle))
 	}
-	return err
+	return overloadError(&r, plan, f.force)
+}
+
+// overloadError returns an error if the cluster would refuse the operation.
+func overloadError(r *api.OperationRequest, p *api.Preview, force bool) error {
+	if p.Overload == "" || force {
+		return nil
+	}
+	return errors.New(operationText(r) + " is refused: " + output.Printable(p.Overload))
 }
 
 // printPlan prints what an operation would do.
-func printPlan(w io.Writer, r api.OperationRequest, p *api.Plan) error {
+func printPlan(w io.Writer, r api.OperationRequest, p *api.Preview, force bool) error {
 	text := operationText(&r) + ": " + copiesToMove(p.Copies, p.Bytes)
 	if surplus := surplusCopies(p.Nodes); p.Copies == 0 && surplus > 0 {
 		text = fmt.Sprintf("%s: %s to delete", operationText(&r), wording.Plural(surplus, "surplus copy"))
@@ -79,7 +101,27 @@ func printPlan(w io.Writer, r api.OperationRequest, p *api.Plan) error {
 	if err := printBalance(w, p.Nodes); err != nil {
 		return err
 	}
-	return printVerdict(w, p.Verdict)
+	if err := printUtilization(w, p.Utilization); err != nil {
+		return err
+	}
+	return printVerdict(w, p.Verdict, p.Overload != "" && !force)
+}
+
+// printUtilization prints how full each node is before and after.
+func printUtilization(w io.Writer, nodes []api.UtilizationChange) error {
+	if len(nodes) == 0 {
+		return nil
+	}
+	rows := make([][]string, len(nodes))
+	for i, n := range nodes {
+		cpu, disk, space := n.Before.Cells()
+		cpuThen, diskThen, spaceThen := n.After.Cells()
+		rows[i] = []string{n.Node, cpu, cpuThen, disk, diskThen, space, spaceThen}
+	}
+	if _, err := fmt.Fprintln(w); err != nil {
+		return err
+	}
+	return output.WriteTable(w, []string{"NODE", "CPU", "THEN", "DISK TIME", "THEN", "SPACE", "THEN"}, rows)
 }
 
 // surplusCopies returns how many copies fewer there are afterwards.
@@ -124,7 +166,7 @@ func printBalance(w io.Writer, nodes []api.Balance) error {
 }
 
 // printVerdict prints the warnings, and whether the change can finish.
-func printVerdict(w io.Writer, v *api.Verdict) error {
+func printVerdict(w io.Writer, v *api.Verdict, refused bool) error {
 	if v == nil {
 		return nil
 	}
@@ -132,10 +174,13 @@ func printVerdict(w io.Writer, v *api.Verdict) error {
 	for _, warning := range v.Warnings {
 		text += "Warning: " + output.Printable(warning) + "\n"
 	}
-	if v.Finishes {
-		text += "Verdict: the change can finish"
-	} else {
+	switch {
+	case !v.Finishes:
 		text += "Verdict: the change cannot finish; " + output.Printable(v.Obstacle)
+	case refused:
+		text += "Verdict: the change is refused without --force"
+	default:
+		text += "Verdict: the change can finish"
 	}
 	_, err := fmt.Fprintln(w, text)
 	return err

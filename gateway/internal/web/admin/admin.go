@@ -74,7 +74,7 @@ func New(c *core.Core, config Config, routes exchange.Routes) *Admin {
 	routes.Add("/v1/cluster/recover", a.withTimeout(audit, a.postRecover), post)
 
 	routes.Get("/v1/operations", a.controlHandler(a.listOperations))
-	routes.Add("/v1/operations", a.controlHandler(a.postOperation, "dry_run"), post)
+	routes.Add("/v1/operations", a.controlHandler(a.postOperation, "dry_run", "force"), post)
 	routes.Get("/v1/operations/{id}", a.operationHandler(a.getOperation))
 	routes.Add("/v1/operations/{id}/pause", a.changeOperation(kringv1.OperationState_OPERATION_STATE_PAUSED), post)
 	routes.Add("/v1/operations/{id}/resume", a.changeOperation(kringv1.OperationState_OPERATION_STATE_RUNNING), post)

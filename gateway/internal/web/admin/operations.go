@@ -55,6 +55,10 @@ func (a *Admin) postOperation(ctx context.Context, x *exchange.Exchange, q excha
 	if err != nil {
 		return err
 	}
+	force, err := q.Bool("force")
+	if err != nil {
+		return err
+	}
 	if err := exchange.CheckIdempotencyKey(x.Request.Header["Idempotency-Key"]); err != nil {
 		return err
 	}
@@ -69,19 +73,20 @@ func (a *Admin) postOperation(ctx context.Context, x *exchange.Exchange, q excha
 	if err != nil {
 		return err
 	}
+	op.Force = force
 	resp, err := a.config.Control.StartOperation(ctx, &kringv1.StartOperationRequest{Operation: op, DryRun: dryRun, Token: idempotencyToken(x)})
 	if err != nil {
 		return translateNotFound(err)
 	}
 	if dryRun {
-		return sendPlan(x, view.Plan(resp.GetOperation(), resp.GetPlan()))
+		return sendPlan(x, view.Preview(resp.GetOperation(), resp.GetPlan()))
 	}
 	x.Header()["Location"] = []string{x.LinkTo("/v1/operations/" + strconv.FormatUint(resp.GetOperation().GetId(), 10))}
 	return x.SendJSONWithStatus(http.StatusAccepted, view.Operation(resp.GetOperation()))
 }
 
 // sendPlan answers a dry run. If the operation cannot finish, the answer is an error that contains the plan.
-func sendPlan(x *exchange.Exchange, plan api.Plan) error {
+func sendPlan(x *exchange.Exchange, plan api.Preview) error {
 	if v := plan.Verdict; v != nil && !v.Finishes {
 		return &problem.Refusal{Status: http.StatusConflict, Code: "conflict", Title: "The change cannot finish", Detail: v.Obstacle, Plan: &plan}
 	}

@@ -2,6 +2,7 @@
 
 import { changing } from './account.js'
 import { UNEVEN } from './balance.js'
+import { capacityText, cpuCell, resources } from './capacity.js'
 import { inOrder } from './colours.js'
 import { added, dev, killOrStart, slowOrHeal } from './dev.js'
 import { h } from './dom.js'
@@ -64,7 +65,7 @@ function urgency(n, parts) {
 // nodes lists them. act is called with the kind of operation and the node, select with a name.
 export function nodes({ selected, all }, { act, add, select, point, more, attempt }) {
   const known = state.members?.nodes ?? [], shares = new Map((state.rebalance?.nodes ?? []).map(n => [n.node, n.share])), parts = changing(state)
-  const measured = known.some(n => n.amounts), placed = known.some(n => n.zone || n.group)
+  const measured = known.some(n => n.amounts), placed = known.some(n => n.zone || n.group), estimated = known.some(n => n.utilization)
   const reported = n => (n.label === 'down' ? undefined : n.report?.load), amounts = n => (n.label === 'down' ? undefined : n.amounts)
   const requests = load => load && load.reads_per_second + load.writes_per_second
   const copies = gauges(known, n => [heldBy(n.node) ?? n.copies, shares.get(n.node)], number, 1, 'share')
@@ -80,7 +81,7 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
   if (sorted.length > FIXED) sorted.sort((a, b) => urgency(b, parts) - urgency(a, parts))
   const shown = sorted.filter((n, i) => all || i < FEW || n.node === selected)
   const columns = [['Node'], placed && [known.some(n => n.group) ? known.some(n => n.zone) ? 'Zone, group' : 'Group' : 'Zone', 'zone'], ['Primaries', 'primaries'], ['Copies', 'share'], ['Bytes', 'share wide'],
-    [measured ? 'Load/s' : 'Requests/s', 'share wide'], ['p99', 'wide'], !dev.known && ['Disk free', 'wide']].filter(c => c !== false)
+    [measured ? 'Load/s' : 'Requests/s', 'share wide'], ['p99', 'wide'], estimated && ['CPU', 'wide'], !dev.known && ['Disk free', 'wide']].filter(c => c !== false)
   /** @param {Api['Node']} n */
   const row = n => {
     const load = reported(n), open = n.node === selected, joining = catchingUp(n), failing = load && load.errors_per_second > 0
@@ -94,6 +95,7 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
         : copies(n, joining > 0 && h('em', { class: 'joining' }, `+${number(joining)}`)),
       cells.map(cell => cell(n)),
       h('td', { class: 'wide' }, load?.p99_us ? latency(load.p99_us) : '–'),
+      estimated && cpuCell(n),
       !dev.known && h('td', { class: 'wide' }, load?.disk_free_bytes ? bytes(load.disk_free_bytes) : '–'), // in kring dev, all nodes share one disk
       dev.known && h('td', { class: 'orders', onpointerenter: e => point(null, e) }, killOrStart(n.node, attempt), ' ', slowOrHeal(n.node, attempt), ' ', button('Remove', () => act('remove', n), { class: 'small', 'aria-label': `Plan to remove ${n.node}` }))),
     open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: columns.length + Number(Boolean(dev.known)) }, details(n), actions(n, act)))]
@@ -104,16 +106,19 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
     h('table', { class: dev.known ? 'acts' : '' }, h('thead', {}, h('tr', {}, columns.map(([name, classes]) => h('th', { scope: 'col', class: classes }, name)),
       dev.known && h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))),
     h('tbody', {}, shown.map(row))),
+    h('p', { class: 'foot capacity' }, capacityText()),
     h('p', { class: 'foot muted units' }, '| marks the fair share.', measured && ' Load is requests at the primary, plus one for each 16 KiB.'), added())
 }
 
 /** @param {Api['Node']} node */
-function details({ address, zone, group, weight, primaries, note, label: is, report, amounts }) {
+function details(node) {
+  const { address, zone, group, weight, primaries, note, label: is, report, amounts } = node
   const fact = (name, value) => Boolean(value) && h('div', {}, h('dt', {}, name), h('dd', {}, value))
   const load = report?.load, since = is !== 'down' && report?.started || report?.state_since
   return h('dl', { class: 'facts' },
     fact('Address', address), fact('Zone', zone), fact('Group', group), fact('Note', note), fact('Weight', weight === 100 ? '' : String(weight)),
     fact(is === 'down' ? 'Down since' : 'Up since', since && `${moment(since)} (${span(now() - Date.parse(since))})`),
+    resources(node).map(([name, figure]) => fact(name, figure)),
     fact('Latency, p99', is !== 'down' && load?.p99_us && latency(load.p99_us)),
     fact('Bytes', amounts && `${bytes(amounts.bytes)}, share ${bytes(amounts.bytes_share)}`), fact('Load/s', amounts && `${short(amounts.load)}, share ${short(amounts.load_share)}`),
     fact('Sidelined copies', report?.standby_copies && `${number(report.standby_copies)} of ${number(report.joining_copies)} follow the writes`),

@@ -21,8 +21,8 @@ type Refusal struct {
 	Code          string // part of the API
 	Title, Detail string
 	Retryable     bool
-	CloseConn     bool      // the connection cannot be used again
-	Plan          *api.Plan // set for a dry run
+	CloseConn     bool         // the connection cannot be used again
+	Plan          *api.Preview // set for a dry run
 }
 
 func (r *Refusal) Error() string { return r.Code + ": " + r.Detail }

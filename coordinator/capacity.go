@@ -1,0 +1,81 @@
+package coordinator
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kringdb/kring/coordinator/internal/capacity"
+	"github.com/kringdb/kring/coordinator/internal/weigh"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// This file gathers what package capacity evaluates, and exports the results.
+
+// loadReportTTL is how long the load of a silent node counts as known.
+const loadReportTTL = 3 * time.Second
+
+// capacityModel returns the model of the cluster's load. sample may be nil.
+func (h *heartbeatTracker) capacityModel(t *ring.Table, sample *weigh.Sample, now time.Time) *capacity.Model {
+	in := &capacity.Input{Table: t, Reports: map[ring.NodeID]capacity.Report{}, MinFreeBytes: h.minDiskFree}
+	if sample != nil {
+		in.PartitionLoads = sample.Load
+	}
+	h.mu.Lock()
+	for i := range t.Members {
+		if m := &t.Members[i]; m.State != ring.MemberDown && h.heardWithin(m, loadReportTTL, now) {
+			in.Reports[m.Node] = capacity.Report{Meter: h.nodes[m.Node].work, Load: h.nodes[m.Node].load}
+		}
+	}
+	h.mu.Unlock()
+	return capacity.New(in)
+}
+
+// capacityReport says how full the cluster is at one moment. The zero value knows nothing.
+type capacityReport struct {
+	summary *kringv1.Capacity
+	nodes   map[string]*kringv1.Utilization // nil for a node without figures
+}
+
+func newCapacityReport(t *ring.Table, model *capacity.Model) capacityReport {
+	now := model.Now()
+	r := capacityReport{summary: model.Summary(now), nodes: make(map[string]*kringv1.Utilization, len(t.Members))}
+	for i := range t.Members {
+		r.nodes[string(t.Members[i].Node)] = model.Utilization(now, t.Members[i].Node, 0)
+	}
+	return r
+}
+
+func (r capacityReport) addToStatus(resp *kringv1.GetClusterResponse) {
+	resp.Capacity = r.summary
+	for _, n := range resp.GetNodes() {
+		n.Utilization = r.nodes[n.GetMember().GetNodeId()]
+	}
+}
+
+var (
+	nodeUtilization = prometheus.NewDesc("kring_coordinator_node_utilization_ratio",
+		"Load of a node as a part of what it could serve, by resource: cpu, disk or space; only while leading, and "+
+			"absent if not known.", []string{"node", "resource"}, nil)
+	utilizationAfterLoss = prometheus.NewDesc("kring_coordinator_utilization_after_loss_ratio",
+		"Load of the busiest node after the loss of one node; only while leading, and absent if not known.", nil, nil)
+)
+
+func (r capacityReport) collect(out chan<- prometheus.Metric) {
+	gauge := func(desc *prometheus.Desc, percent *uint32, labels ...string) {
+		if percent != nil {
+			out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(*percent)/100, labels...)
+		}
+	}
+	for id, u := range r.nodes {
+		if u != nil {
+			gauge(nodeUtilization, u.CpuPercent, id, "cpu")
+			gauge(nodeUtilization, u.DiskPercent, id, "disk")
+			gauge(nodeUtilization, u.SpacePercent, id, "space")
+		}
+	}
+	if peak := r.summary.GetAfterLoss(); peak != nil {
+		gauge(utilizationAfterLoss, &peak.Percent)
+	}
+}
