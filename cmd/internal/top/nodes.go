@@ -192,7 +192,8 @@ func (t *nodeTable) countColumnSets() [][]*column {
 	first := []*column{t.node, t.state, t.zone, t.group, t.weight, t.copies, t.copyBar, t.primaries}
 	return slices.Concat(
 		narrowerColumnSets(slices.Concat(first, []*column{
-			t.primaryBar, t.note, t.moves, t.cpu, t.diskTime, t.space, t.disk, t.free, t.reads, t.writes, t.latency, t.failed,
+			t.primaryBar, t.note, t.moves, t.cpu, t.diskTime, t.space,
+			t.disk, t.free, t.reads, t.writes, t.latency, t.failed,
 		}), []*column{t.primaryBar}),
 		narrowerColumnSets(slices.Concat(first, []*column{
 			t.note, t.moves, t.cpu, t.diskTime, t.space, t.disk, t.free, t.requests, t.latency, t.failed,

@@ -171,7 +171,8 @@ func Concerns(c *kringv1.Capacity) []*kringv1.Concern {
 	}
 	remedy := "give the nodes more CPU or faster disks, or spread hot keys ('kring busy'): more nodes would not suffice"
 	if n := int(c.GetNodesToAdd()); n > 0 {
-		remedy = fmt.Sprintf("add %s; preview that with 'kring rebalance --dry-run --add %d'", wording.Plural(n, "node"), n)
+		remedy = fmt.Sprintf("add %s; preview that with 'kring rebalance --dry-run --add %d'",
+			wording.Plural(n, "node"), n)
 	}
 	return []*kringv1.Concern{concern.New(concern.Capacity, remedy,
 		"the cluster could not carry its load without %s: %s would need %s",

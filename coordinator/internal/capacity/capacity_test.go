@@ -16,8 +16,9 @@ import (
 func newTable(zones ...string) *ring.Table {
 	t := &ring.Table{Settings: ring.Settings{Replicas: 3, MinInSync: 2}}
 	for i, zone := range zones {
-		id := ring.NodeID(fmt.Sprint("n", i+1))
-		t.Members = append(t.Members, ring.Member{Node: id, Zone: zone, Weight: ring.DefaultWeight, State: ring.MemberUp})
+		t.Members = append(t.Members, ring.Member{
+			Node: ring.NodeID(fmt.Sprint("n", i+1)), Zone: zone, Weight: ring.DefaultWeight, State: ring.MemberUp,
+		})
 	}
 	for i := range 120 {
 		var p ring.Partition
@@ -117,7 +118,8 @@ func TestLossInAZone(t *testing.T) {
 	req := report(0.99, 1860, 2793, 191, 1257)
 	zoned := summaryOf(inputOf(newTable("a", "b", "c", "a", "b", "c"), req))
 	require.Equal(t, []string{"n1", "n4"}, []string{zoned.GetLostNode(), zoned.GetAfterLoss().GetNodeId()})
-	require.Greater(t, zoned.GetAfterLoss().GetPercent(), summaryOf(inputOf(withoutZones(6), req)).GetAfterLoss().GetPercent()+15)
+	free := summaryOf(inputOf(withoutZones(6), req))
+	require.Greater(t, zoned.GetAfterLoss().GetPercent(), free.GetAfterLoss().GetPercent()+15)
 }
 
 func TestMoreNodesDoNotDivideAHotPartition(t *testing.T) {
@@ -148,10 +150,10 @@ func TestNodesThatShareCores(t *testing.T) {
 		now    int
 		shared bool
 	}{
-		"machines of their own":    {func(w *kringv1.Work) { w.UsedCores = 0.4 }, 20, false},
-		"one machine":              {onOneMachine(0.4), 80, true},
-		"beside another program":   {onOneMachine(0), 100, true},
-		"one process, as in a dev": {func(w *kringv1.Work) { w.UsedCores, w.Process = 1, 1 }, 50, true},
+		"machines of their own":  {func(w *kringv1.Work) { w.UsedCores = 0.4 }, 20, false},
+		"one machine":            {onOneMachine(0.4), 80, true},
+		"beside another program": {onOneMachine(0), 100, true},
+		"one process":            {func(w *kringv1.Work) { w.UsedCores, w.Process = 1, 1 }, 50, true},
 	} {
 		m := New(inputOf(withoutZones(4), req, c.change))
 		now, then := m.Now().Peak().GetPercent(), m.After(withoutZones(3)).Peak().GetPercent()
@@ -170,7 +172,8 @@ func TestWritesCannotUseManyCores(t *testing.T) {
 func TestUnknownFigures(t *testing.T) {
 	in := inputOf(withoutZones(4), saturated())
 	old := &kringv1.HeartbeatRequest{Delays: &kringv1.Delays{CpuPercent: 99, Millicores: 150}}
-	in.Reports["n1"] = Report{Meter: repeat(nil, old, maxReports), Load: &kringv1.Load{BytesOnDisk: 1, DiskFreeBytes: 3}}
+	disk := &kringv1.Load{BytesOnDisk: 1, DiskFreeBytes: 3}
+	in.Reports["n1"] = Report{Meter: repeat(nil, old, maxReports), Load: disk}
 	in.Reports["n2"] = Report{Meter: repeat(nil, saturated(), minReports-1)}
 	delete(in.Reports, "n3") // it is down
 	m := New(in)
@@ -210,7 +213,8 @@ func TestDiskTimeIsEvidenceOnlyWithAQueue(t *testing.T) {
 
 func TestWorkThatIsNoLoad(t *testing.T) {
 	percentOf := func(meter *Meter) uint32 {
-		return New(&Input{Table: withoutZones(3), Reports: map[ring.NodeID]Report{"n1": {Meter: meter}}}).Now().Peak().GetPercent()
+		in := &Input{Table: withoutZones(3), Reports: map[ring.NodeID]Report{"n1": {Meter: meter}}}
+		return New(in).Now().Peak().GetPercent()
 	}
 	imported := repeat(repeat(nil, saturated(), maxReports), report(0.9, 0, 0, 0, 20), recentReports)
 	require.Zero(t, percentOf(imported), "an import has ended, and only compactions continue")

@@ -64,7 +64,8 @@ func (m *Meter) With(req *kringv1.HeartbeatRequest) *Meter {
 	next.process, next.coreSet = work.GetProcess(), work.GetCoreSet()
 	s := sampleOf(delays)
 	// Moves, backups and checks yield to clients, so their time is room for more requests.
-	hasJob := len(req.GetTransfers())+len(req.GetMoveAccounts()) > 0 || req.GetBackingUp() || req.GetLoad().GetChecking()
+	hasMoves := len(req.GetTransfers())+len(req.GetMoveAccounts()) > 0
+	hasJob := hasMoves || req.GetBackingUp() || req.GetLoad().GetChecking()
 	switch {
 	case hasJob && next.coresPerCost > 0:
 		s.usedCores = min(s.usedCores, next.coresPerCost*s.totalCost())

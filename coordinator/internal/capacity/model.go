@@ -63,7 +63,9 @@ func New(in *Input) *Model {
 		id := in.Table.Members[i].Node
 		meter := in.Reports[id].Meter
 		if s, known := meter.mean(); known {
-			m.nodes[id] = &node{sample: s, quotaCores: meter.quotaCores, process: meter.process, coreSet: meter.coreSet.GetId()}
+			m.nodes[id] = &node{
+				sample: s, quotaCores: meter.quotaCores, process: meter.process, coreSet: meter.coreSet.GetId(),
+			}
 			requests += s.requests
 		}
 	}

@@ -22,7 +22,7 @@ const (
 // no bound. copyCost counts against the rate for each snapshot. The slowest of four things sets the time:
 //
 //   - The rate of each primary, which starts slowly while there are clients.
-//   - The CPU time of each node that sends or receives. load returns how busy it is with requests meanwhile, from 0 to 1.
+//   - The CPU time of each node that sends or receives. load returns how busy clients keep it, from 0 to 1.
 //   - The slots for moves. A move keeps its slot for two decisions.
 //   - The handovers of the primaries whose copies leave.
 //

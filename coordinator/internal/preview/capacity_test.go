@@ -37,8 +37,8 @@ func TestUtilizationBeforeAndAfter(t *testing.T) {
 	w := newWorld(t, plain(4))
 	w.load = 0.6
 	figures := func(n *kringv1.NodeBalance) []uint32 {
-		before, after := n.GetUtilizationBefore(), n.GetUtilizationAfter()
-		return []uint32{before.GetCpuPercent(), after.GetCpuPercent(), before.GetSpacePercent(), after.GetSpacePercent()}
+		now, then := n.GetUtilizationBefore(), n.GetUtilizationAfter()
+		return []uint32{now.GetCpuPercent(), then.GetCpuPercent(), now.GetSpacePercent(), then.GetSpacePercent()}
 	}
 	p := w.try(drain("n4"))
 	require.InDeltaSlice(t, []uint32{60, 80, 33, 38}, figures(p.GetNodes()[0]), 4)
@@ -46,13 +46,16 @@ func TestUtilizationBeforeAndAfter(t *testing.T) {
 	require.Contains(t, strings.Join(p.GetNotes(), "\n"), "of its CPU (now: 60% of its CPU)")
 
 	for _, n := range w.try(&kringv1.Operation{Kind: state.OpRebalance, Add: 2}).GetNodes() {
-		require.InDelta(t, 40, n.GetUtilizationAfter().GetCpuPercent(), 6, n.GetNodeId())
+		want := 60 * float64(n.GetPrimariesAfter()) / (partitions / 4)
+		require.InDelta(t, want, n.GetUtilizationAfter().GetCpuPercent(), 4, n.GetNodeId())
 		require.Equal(t, strings.HasPrefix(n.GetNodeId(), "new"), n.GetUtilizationBefore() == nil, n.GetNodeId())
 	}
 }
 
 func TestOverloadIsRefused(t *testing.T) {
 	remove := &kringv1.Operation{Kind: state.OpRemove, NodeId: "n4"}
+	lighten := &kringv1.Operation{Kind: state.OpWeight, NodeId: "n4", Weight: 1}
+	replace := &kringv1.Operation{Kind: state.OpReplace, NodeId: "n4", OtherNodeId: "n9"}
 	start := func(op *kringv1.Operation) func(*world) {
 		return func(w *world) {
 			w.Must(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_StartOperation{
@@ -80,8 +83,8 @@ func TestOverloadIsRefused(t *testing.T) {
 		"the node is down":            {load: 1, op: remove, before: func(w *world) { w.kill("n4") }, warned: true},
 		"the node drains already":     {load: 0.9, op: remove, before: start(drain("n4")), warned: true},
 		"its join is canceled":        {load: 1, op: drain("n5"), before: join, warned: true},
-		"a lower weight is no drain":  {load: 0.9, op: &kringv1.Operation{Kind: state.OpWeight, NodeId: "n4", Weight: 1}, warned: true},
-		"a successor brings capacity": {load: 0.8, op: &kringv1.Operation{Kind: state.OpReplace, NodeId: "n4", OtherNodeId: "n9"}},
+		"a lower weight is no drain":  {load: 0.9, op: lighten, warned: true},
+		"a successor brings capacity": {load: 0.8, op: replace},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, plain(4))
@@ -113,8 +116,8 @@ func TestAddedNodesRelieveOnlyTheirZones(t *testing.T) {
 		add   uint32
 		want  string
 	}{
-		{[]string{"a", "b", "c"}, 1, "only its own zone (a) of data and writes, because each zone holds all the data; " +
-			"to relieve b and c too, add 3 nodes instead"},
+		{[]string{"a", "b", "c"}, 1, "only its own zone (a) of data and writes, because each zone holds " +
+			"all the data; to relieve b and c too, add 3 nodes instead"},
 		{[]string{"a", "b", "c"}, 2, "to relieve c too"},
 		{[]string{"a", "b", "c"}, 3, ""},
 		{[]string{"a", "b", "c", "a"}, 2, ""}, // they make the zones even

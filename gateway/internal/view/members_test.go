@@ -18,12 +18,13 @@ func TestOldValuesAreNotPresented(t *testing.T) {
 	for i, id := range []string{"n1", "n2", "n3"} {
 		c.Nodes[i].Member = &kringv1.Member{NodeId: id, State: kringv1.MemberState_MEMBER_STATE_UP}
 		c.Nodes[i].Load = &kringv1.Load{WritesPerSecond: 50}
+		c.Nodes[i].Utilization = &kringv1.Utilization{}
 		c.Balance.Nodes = append(c.Balance.Nodes, &kringv1.Balance_Node{NodeId: id, Load: 50})
 	}
 	shown := func() (labels, withLoad []string) {
 		for _, n := range LabeledMembers(c, nil).Nodes {
 			labels = append(labels, n.Label)
-			if n.Report.Load != nil || n.Amounts != nil {
+			if n.Report.Load != nil || n.Amounts != nil || n.Utilization != nil {
 				withLoad = append(withLoad, n.Node)
 			}
 		}

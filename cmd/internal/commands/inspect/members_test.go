@@ -32,7 +32,7 @@ func TestTablesShowWhatIsNotKnown(t *testing.T) {
 	require.NoError(t, printMembers(&b, &api.Members{
 		CoordinatorsReachable: true, Nodes: []api.Node{{Member: api.Member{Node: "n2"}, Label: "unknown", Copies: 4}},
 	}))
-	require.Regexp(t, `n2 +node +unknown +4 +0 +\? +\? +\?`, b.String())
+	require.Regexp(t, `n2 +node +unknown +4 +0( +\?){7}`, b.String())
 	require.Contains(t, b.String(), "No leading coordinator answers")
 
 	require.NoError(t, printStatus(&b, &api.Cluster{Health: api.HealthUnknown, Nodes: api.Count{Total: 3, Up: 3}}))

@@ -1,0 +1,26 @@
+package resources
+
+import (
+	"testing"
+
+	"github.com/prometheus/procfs"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+)
+
+func TestCoreSets(t *testing.T) {
+	var two, one unix.CPUSet
+	two.Set(0)
+	two.Set(1)
+	one.Set(0)
+	boot := []byte("a")
+	start := sumCoreTimes(boot, &two, nil)
+	stat := map[int64]procfs.CPUStat{0: {User: 3, System: 1}, 1: {Idle: 1, Nice: 1, Steal: 2}, 2: {Idle: 4}}
+	set := sumCoreTimes(boot, &two, stat).since(start)
+	require.EqualValues(t, 2, set.GetCores())
+	require.InDelta(t, 0.5, set.GetIdleCores(), 1e-6)
+
+	require.Nil(t, start.since(start), "no time has passed")
+	require.Nil(t, sumCoreTimes(boot, &one, stat).since(start), "other cores")
+	require.Nil(t, sumCoreTimes([]byte("b"), &two, stat).since(start), "another machine")
+}

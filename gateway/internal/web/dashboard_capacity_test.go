@@ -1,0 +1,32 @@
+package web
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+func TestPageShowsCapacity(t *testing.T) {
+	slowtest.Mark(t)
+	h, p := start(t, func(c *settings) {
+		big := c.Client.(*twin)
+		bigTwin(big, rand.New(rand.NewPCG(1, 2)))
+		big.Info.Capacity = &kringv1.Capacity{Busiest: &kringv1.Bottleneck{NodeId: "n001", Resource: "cpu", Percent: 91}}
+		for _, n := range big.Info.Nodes {
+			n.Utilization = &kringv1.Utilization{CpuPercent: new(uint32(91)), SpacePercent: new(uint32(0))}
+		}
+	}), browser.Open(t)
+	p.Navigate("http://" + h.address)
+	p.UntilText(".capacity", "n001 needs 91% of its CPU")
+	p.UntilText("td.cpu", "91%")
+	p.Eval(`document.querySelector('.nodes tbody .name').click()`, nil)
+	p.UntilText(".nodes .facts", "Disk time")
+	require.Regexp(t, `CPU\s+91%\s+Disk time\s+\?\s+Space\s+0%`, p.Text(".nodes .facts"))
+	requireFits(t, p, "capacity")
+	require.Empty(t, p.Faults())
+}
