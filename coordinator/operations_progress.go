@@ -69,9 +69,9 @@ func (c *Coordinator) clusterForPreview(s *state.State, now time.Time) (*preview
 			return nil
 		},
 		Capacity: c.heartbeats.capacityModel(s.Table, c.copySizes.lastSample(), now),
-		EstimateDuration: func(in plan.Input, moves []plan.Move, load func(ring.NodeID) float64) time.Duration {
+		EstimateDuration: func(in plan.Input, moves []plan.Move, cpuShare func(ring.NodeID) float64) time.Duration {
 			in.Rebalance = limits
-			return c.moves.LeastDuration(&in, moves, movecost.OverheadBytes, load)
+			return c.moves.LeastDuration(&in, moves, movecost.OverheadBytes, cpuShare)
 		},
 	}, nil
 }

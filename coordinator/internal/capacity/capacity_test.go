@@ -191,6 +191,18 @@ func TestUnknownFigures(t *testing.T) {
 	require.Zero(t, summaryOf(inputOf(withoutZones(3), report(nan, -1, nan, nan, nan))).GetBusiest().GetPercent())
 }
 
+func TestMoveShares(t *testing.T) {
+	shareOf := func(req *kringv1.HeartbeatRequest, nodesAfter int, id ring.NodeID) float64 {
+		m := New(inputOf(withoutZones(4), req))
+		return m.Now().MoveShares(m.After(withoutZones(nodesAfter)))(id)
+	}
+	require.Greater(t, shareOf(light(), 3, "n1"), 0.8)
+	require.InDelta(t, burdeningMoveShare, shareOf(saturated(), 3, "n1"), 0.01)
+	require.InDelta(t, relievingMoveShare, shareOf(saturated(), 5, "n1"), 0.1)
+	require.Greater(t, shareOf(saturated(), 5, "n5"), 0.7, "a new node begins idle")
+	require.InDelta(t, relievingMoveShare, shareOf(light(), 3, "n9"), 0.01, "its load is not known")
+}
+
 func TestSpace(t *testing.T) {
 	in := inputOf(withoutZones(3), light())
 	in.MinFreeBytes = 100

@@ -175,18 +175,6 @@ type Forecast struct {
 	loads map[ring.NodeID]load
 }
 
-// MeanCPU returns a function for the mean load of a node's CPU while f turns into later, at most 1. A node whose load
-// is not known counts as saturated.
-func (f *Forecast) MeanCPU(later *Forecast) func(ring.NodeID) float64 {
-	return func(id ring.NodeID) float64 {
-		end, known := later.loads[id]
-		if !known {
-			return 1
-		}
-		return min((f.loads[id].cpu+end.cpu)/2, 1)
-	}
-}
-
 // forecast returns the loads of members. Each node keeps its present load, plus the cost of the shares that it gains.
 func (m *Model) forecast(members []ring.Member, p placement) *Forecast {
 	f := &Forecast{loads: make(map[ring.NodeID]load, len(members))}

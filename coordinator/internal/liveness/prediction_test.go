@@ -27,9 +27,9 @@ func (w *world) previewed() *preview.Cluster {
 		State: w.state.Clone(), UnixMillis: w.now.UnixMilli(), Input: plan.Input{View: w.view, Out: w.out(), Rebalance: state.WithDefaults(nil)},
 		Load:     func(*ring.Member) *kringv1.Load { return nil },
 		Capacity: estimate.New(&estimate.Input{Table: w.state.Table}),
-		EstimateDuration: func(in plan.Input, moves []plan.Move, load func(ring.NodeID) float64) time.Duration {
+		EstimateDuration: func(in plan.Input, moves []plan.Move, cpuShare func(ring.NodeID) float64) time.Duration {
 			in.Rebalance = w.state.Control().Rebalance
-			return w.capacity.moves.LeastDuration(&in, moves, movecost.OverheadBytes, load)
+			return w.capacity.moves.LeastDuration(&in, moves, movecost.OverheadBytes, cpuShare)
 		},
 	}
 	w.capacity.addTo(&c.Input)

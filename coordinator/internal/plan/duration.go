@@ -10,8 +10,7 @@ import (
 
 const (
 	// handoverInterval is the default time between two heartbeats of a node. The answer to each can request new handovers.
-	handoverInterval  = 200 * time.Millisecond
-	cpuShareUnderLoad = 0.4 // about what moves get of a saturated node
+	handoverInterval = 200 * time.Millisecond
 	// A copy's files and decisions take about as much CPU time as sending so many bytes.
 	copyCPUBytes = 256 << 10
 	// minSlotDuration is the least time for which a move keeps its slot, apart from the waits for its two decisions.
@@ -22,21 +21,23 @@ const (
 // no bound. copyCost counts against the rate for each snapshot. The slowest of four things sets the time:
 //
 //   - The rate of each primary, which starts slowly while there are clients.
-//   - The CPU time of each node that sends or receives. load returns how busy clients keep it, from 0 to 1.
+//   - The CPU time of each node that sends or receives. Beside clients, moves get its cpuShare.
 //   - The slots for moves. A move keeps its slot for two decisions.
 //   - The handovers of the primaries whose copies leave.
 //
 // Each plan moves one copy of a partition, and adds the time until the next one is due.
-func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64, load func(ring.NodeID) float64) time.Duration {
+func (m *Moves) LeastDuration(
+	in *Input, moves []Move, copyCost uint64, cpuShare func(ring.NodeID) float64,
+) time.Duration {
 	if len(moves) == 0 {
 		return 0
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clients := m.throttle.hasClients
-	apart, share, lostToClients := idleBatchInterval, 1.0, 0.0
+	apart, share := idleBatchInterval, 1.0
 	if clients {
-		apart, share, lostToClients = GatherForClients, throttleInitialShare, 1-cpuShareUnderLoad
+		apart, share = GatherForClients, throttleInitialShare
 	}
 	var bytes, work, sent, received, handovers nodeTotals
 	var copies, parts, all uint64
@@ -60,7 +61,10 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64, load fun
 		copies, parts, all = copies+1, parts+own, all+charged
 		bytes.add(primary.Node, charged)
 		for _, node := range [...]ring.NodeID{primary.Node, mv.To.Node} {
-			cores := m.firstReportedCPUQuota(node, primary.Node) * (1 - lostToClients*load(node))
+			cores := m.firstReportedCPUQuota(node, primary.Node)
+			if clients {
+				cores *= cpuShare(node)
+			}
 			work.add(node, uint64(float64(mv.Bytes+copyCPUBytes)/cores))
 		}
 		sent.add(primary.Node, own)

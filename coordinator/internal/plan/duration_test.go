@@ -18,11 +18,11 @@ func TestLeastDuration(t *testing.T) {
 		table.Partitions[i].Primary = ring.Replica{Node: []ring.NodeID{"n1", "n2"}[i%2], Store: 1}
 		moves[i] = Move{Partition: ring.PartitionID(i), To: ring.Replica{Node: "n3", Store: 1}, Bytes: 768 << 10}
 	}
-	m, load := NewMoves(), 0.0
-	loads := func(ring.NodeID) float64 { return load }
+	m, share := NewMoves(), 1.0
+	shares := func(ring.NodeID) float64 { return share }
 	least := func(rate uint64, perNode, all uint32) time.Duration {
 		limits := &kringv1.Rebalance{NodeBytesPerSecond: rate, TransfersPerNode: perNode, Transfers: all}
-		return m.LeastDuration(&Input{Table: table, Rebalance: limits}, moves, 256<<10, loads) - minReplanInterval
+		return m.LeastDuration(&Input{Table: table, Rebalance: limits}, moves, 256<<10, shares) - minReplanInterval
 	}
 	require.Equal(t, 50*time.Second, least(1<<20, 10, 100), "two nodes send 50 MiB each")
 	require.Equal(t, 10*(2*idleBatchInterval+minSlotDuration), least(1<<40, 10, 100), "n3 receives ten times ten copies")
@@ -45,16 +45,16 @@ func TestLeastDuration(t *testing.T) {
 	require.Equal(t, 50*(2*GatherForClients+minSlotDuration), least(1<<40, 200, 200), "n3 receives two copies at once")
 	m.Heard(&kringv1.HeartbeatRequest{Id: "n3", Delays: &kringv1.Delays{Millicores: 10}}, movesBegun)
 	require.InDelta(t, 100, least(1<<40, 200, 200).Seconds(), 0.1, "a small node with few requests")
-	load = 1
+	share = 0.4
 	require.InDelta(t, 250, least(1<<40, 200, 200).Seconds(), 0.1, "the same node, saturated")
 
 	in := &Input{Table: table, Rebalance: state.WithDefaults(nil), Measured: map[ring.PartitionID]uint64{}}
 	for i := range moves {
 		in.Measured[ring.PartitionID(i)], moves[i].Bytes = 1, 1
 	}
-	tiny := m.LeastDuration(in, moves, 0, loads)
+	tiny := m.LeastDuration(in, moves, 0, shares)
 	in.Measured[0] = 200 << 10
-	require.Equal(t, tiny, m.LeastDuration(in, moves, 0, loads), "a larger copy does not slow the tiny ones down")
+	require.Equal(t, tiny, m.LeastDuration(in, moves, 0, shares), "a larger copy does not slow the tiny ones down")
 
 	for i := range moves {
 		moves[i].From, moves[i].To = table.Partitions[0].Primary, ring.Replica{}

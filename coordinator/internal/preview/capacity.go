@@ -15,8 +15,12 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// minLoadIncrease is the growth of the highest load, in points, from which a change is its cause.
-const minLoadIncrease = 3
+const (
+	// minLoadIncrease is the growth of the highest load, in points, from which a change is its cause.
+	minLoadIncrease = 3
+	// Above busyPercent, the moves of a drain can overload the nodes until it ends.
+	busyPercent = 70
+)
 
 // addCapacity adds each node's utilization to a plan, and what that means for the change.
 func (c *Cluster) addCapacity(out *kringv1.OperationPlan, t *dryRun, now, then *capacity.Forecast) {
@@ -37,6 +41,9 @@ func (c *Cluster) addCapacity(out *kringv1.OperationPlan, t *dryRun, now, then *
 	if out.GetVerdict().GetOverload() != "" {
 		warn(out.GetVerdict().GetOverload())
 		return
+	}
+	if c.takesCapacityAway(t) && after.GetPercent() > busyPercent {
+		warn("the nodes have little time to spare for the moves, so requests may time out until the change ends")
 	}
 	if after.GetPercent() > capacity.TargetPercent {
 		text := fmt.Sprintf("%s would then need %s", after.GetNodeId(), capacity.Describe(after))

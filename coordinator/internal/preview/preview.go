@@ -29,7 +29,7 @@ type Cluster struct {
 	Input      plan.Input                       // lacks Table and Preferred
 	Load       func(*ring.Member) *kringv1.Load // the newest report of a node; nil: there is none
 	Capacity   *capacity.Model                  // of State before the call
-	// EstimateDuration estimates how long moves take, while the nodes have these loads.
+	// EstimateDuration estimates how long moves take, if they get these parts of the nodes' CPU time.
 	EstimateDuration func(plan.Input, []plan.Move, func(ring.NodeID) float64) time.Duration
 }
 
@@ -89,7 +89,7 @@ func (c *Cluster) DryRun(request *kringv1.Operation) (*kringv1.StartOperationRes
 	if text := zoneWarning(t, outcome); text != "" {
 		verdict.Warnings = append(verdict.Warnings, text)
 	}
-	out.DurationMillis = uint64(c.EstimateDuration(*in, outcome.Moves, now.MeanCPU(then)).Milliseconds())
+	out.DurationMillis = uint64(c.EstimateDuration(*in, outcome.Moves, now.MoveShares(then)).Milliseconds())
 	op := proto.CloneOf(t.op)
 	op.Id, op.State, op.StartedUnixMillis, op.Moved = 0, 0, 0, nil
 	op.CopiesTotal, op.BytesTotal = out.GetCopies(), out.GetBytes()
