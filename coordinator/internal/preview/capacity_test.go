@@ -47,8 +47,9 @@ func TestUtilizationBeforeAndAfter(t *testing.T) {
 	require.Contains(t, strings.Join(p.GetVerdict().GetWarnings(), "\n"), "requests may time out")
 
 	for _, n := range w.try(&kringv1.Operation{Kind: state.OpRebalance, Add: 2}).GetNodes() {
-		want := 60 * float64(n.GetPrimariesAfter()) / (partitions / 4)
-		require.InDelta(t, want, n.GetUtilizationAfter().GetCpuPercent(), 4, n.GetNodeId())
+		gained := float64(n.GetPrimariesAfter()) - float64(n.GetPrimariesBefore())
+		want := float64(n.GetUtilizationBefore().GetCpuPercent()) + 4*60*gained/partitions
+		require.InDelta(t, want, n.GetUtilizationAfter().GetCpuPercent(), 1, n.GetNodeId())
 		require.Equal(t, strings.HasPrefix(n.GetNodeId(), "new"), n.GetUtilizationBefore() == nil, n.GetNodeId())
 	}
 }
