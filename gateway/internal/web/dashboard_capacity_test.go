@@ -16,7 +16,8 @@ func TestPageShowsCapacity(t *testing.T) {
 	h, p := start(t, func(c *settings) {
 		big := c.Client.(*twin)
 		bigTwin(big, rand.New(rand.NewPCG(1, 2)))
-		big.Info.Capacity = &kringv1.Capacity{Busiest: &kringv1.Bottleneck{NodeId: "n001", Resource: "cpu", Percent: 91}}
+		busiest := &kringv1.Bottleneck{NodeId: "n001", Resource: "cpu", Percent: 91}
+		big.Info.Capacity = &kringv1.Capacity{Busiest: busiest}
 		for _, n := range big.Info.Nodes {
 			n.Utilization = &kringv1.Utilization{CpuPercent: new(uint32(91)), SpacePercent: new(uint32(0))}
 		}
