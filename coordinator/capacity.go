@@ -34,13 +34,15 @@ func (h *heartbeatTracker) capacityModel(t *ring.Table, sample *weigh.Sample, no
 
 // capacityReport says how full the cluster is at one moment. The zero value knows nothing.
 type capacityReport struct {
-	summary *kringv1.Capacity
-	nodes   map[string]*kringv1.Utilization // nil for a node without figures
+	summary  *kringv1.Capacity
+	warnings []*kringv1.Concern
+	nodes    map[string]*kringv1.Utilization // nil for a node without figures
 }
 
 func newCapacityReport(t *ring.Table, model *capacity.Model) capacityReport {
 	now := model.Now()
-	r := capacityReport{summary: model.Summary(now), nodes: make(map[string]*kringv1.Utilization, len(t.Members))}
+	r := capacityReport{nodes: make(map[string]*kringv1.Utilization, len(t.Members))}
+	r.summary, r.warnings = model.Summary(now)
 	for i := range t.Members {
 		r.nodes[string(t.Members[i].Node)] = model.Utilization(now, t.Members[i].Node, 0)
 	}

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kringdb/kring/coordinator/internal/capacity"
 	"github.com/kringdb/kring/coordinator/internal/health"
 	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/state"
@@ -85,7 +84,7 @@ func (c *Coordinator) evaluateHealth(s *state.State, now time.Time) (v healthRep
 	v.problems, v.waits = health.Partitions(in)
 	v.concerns = slices.Concat(
 		rollbackConcerns(c.rollbackDetector.Result()), health.Concerns(in, v.waits), concernsOfMoves(c.moves, now),
-		capacity.Concerns(v.capacity.summary))
+		v.capacity.warnings)
 	c.concerns.mu.Lock()
 	defer c.concerns.mu.Unlock()
 	c.concerns.journal.Stamp(v.concerns, now)

@@ -36,7 +36,7 @@ type Capacity struct {
 	// cannot spare a node.
 	AfterLoss *Bottleneck `json:"after_loss,omitempty"`
 	LostNode  string      `json:"lost_node,omitempty"`
-	// NodesToAdd is set if AfterLoss exceeds 100 percent, and more nodes would help.
+	// NodesToAdd is set if the status warns of that loss, and more nodes would help.
 	NodesToAdd   int `json:"nodes_to_add,omitempty"`
 	UnknownNodes int `json:"unknown_nodes"` // nodes that run, and whose load is not known
 }

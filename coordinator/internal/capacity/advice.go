@@ -47,11 +47,16 @@ func higher(a, b *kringv1.Bottleneck) *kringv1.Bottleneck {
 }
 
 // Peak returns the highest load for which there is evidence, or nil if no load is known.
-func (f *Forecast) Peak() (peak *kringv1.Bottleneck) {
+func (f *Forecast) Peak() *kringv1.Bottleneck { return f.highest(true) }
+
+// Highest returns the highest figure, or nil. Unlike Peak, it may be the time of a disk that has no queue.
+func (f *Forecast) Highest() *kringv1.Bottleneck { return f.highest(false) }
+
+func (f *Forecast) highest(needsQueue bool) (peak *kringv1.Bottleneck) {
 	for _, id := range f.ids {
 		l := f.loads[id]
 		resource, part := resourceCPU, l.cpu
-		if l.diskHasQueue && l.disk > l.cpu {
+		if (l.diskHasQueue || !needsQueue) && l.disk > l.cpu {
 			resource, part = resourceDisk, l.disk
 		}
 		if peak == nil || percent(part) > peak.GetPercent() {
@@ -61,8 +66,9 @@ func (f *Forecast) Peak() (peak *kringv1.Bottleneck) {
 	return peak
 }
 
-// Summary returns the figures of the status. now is the result of Now.
-func (m *Model) Summary(now *Forecast) *kringv1.Capacity {
+// Summary returns the figures of the status, and a warning if the cluster could not carry its load after the loss of
+// one node. now is the result of Now.
+func (m *Model) Summary(now *Forecast) (*kringv1.Capacity, []*kringv1.Concern) {
 	c := &kringv1.Capacity{UnknownNodes: uint32(len(m.reports) - len(m.nodes))}
 	for i := range m.table.Members {
 		id := m.table.Members[i].Node
@@ -70,19 +76,27 @@ func (m *Model) Summary(now *Forecast) *kringv1.Capacity {
 	}
 	members := m.Staying(m.table)
 	if len(m.nodes) == 0 || len(members) <= int(max(m.table.Settings.MinInSync, 1)) {
-		return c
+		return c, nil
 	}
+	var overload *kringv1.Bottleneck
+	var overloadedBy ring.NodeID
 	for _, lost := range likelyLosses(members, m.present) {
 		rest := without(members, lost)
-		peak := higher(m.forecast(rest, m.afterFailover(lost)).Peak(), m.forecast(rest, m.balanced(rest)).Peak())
-		if peak != nil && higher(c.GetAfterLoss(), peak) == peak {
-			c.AfterLoss, c.LostNode = peak, string(lost)
+		for _, p := range []placement{m.afterFailover(lost), m.balanced(rest)} {
+			f := m.forecast(rest, p)
+			if b := f.Highest(); b != nil && higher(c.GetAfterLoss(), b) == b {
+				c.AfterLoss, c.LostNode = b, string(lost)
+			}
+			if b := f.Peak(); b.GetPercent() > max(OverloadPercent, overload.GetPercent()) {
+				overload, overloadedBy = b, lost
+			}
 		}
 	}
-	if c.GetAfterLoss().GetPercent() > OverloadPercent {
-		c.NodesToAdd = uint32(m.NodesToAdd(members))
+	if overload == nil {
+		return c, nil
 	}
-	return c
+	c.AfterLoss, c.LostNode, c.NodesToAdd = overload, string(overloadedBy), uint32(m.NodesToAdd(members))
+	return c, []*kringv1.Concern{overloadWarning(c)}
 }
 
 // scarcest returns the highest figure of a node, or nil if it has none.
@@ -163,18 +177,14 @@ func withNewNodes(members []ring.Member, count int) []ring.Member {
 	return all
 }
 
-// Concerns returns a warning if the cluster could not carry its load after the loss of one node.
-func Concerns(c *kringv1.Capacity) []*kringv1.Concern {
+func overloadWarning(c *kringv1.Capacity) *kringv1.Concern {
 	peak := c.GetAfterLoss()
-	if peak.GetPercent() <= OverloadPercent {
-		return nil
-	}
 	remedy := "give the nodes more CPU or faster disks, or spread hot keys ('kring busy'): more nodes would not suffice"
 	if n := int(c.GetNodesToAdd()); n > 0 {
 		remedy = fmt.Sprintf("add %s; preview that with 'kring rebalance --dry-run --add %d'",
 			wording.Plural(n, "node"), n)
 	}
-	return []*kringv1.Concern{concern.New(concern.Capacity, remedy,
+	return concern.New(concern.Capacity, remedy,
 		"the cluster could not carry its load without %s: %s would need %s",
-		c.GetLostNode(), peak.GetNodeId(), Describe(peak))}
+		c.GetLostNode(), peak.GetNodeId(), Describe(peak))
 }

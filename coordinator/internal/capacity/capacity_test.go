@@ -68,7 +68,14 @@ func inputOf(t *ring.Table, req *kringv1.HeartbeatRequest, change ...func(*kring
 
 func summaryOf(in *Input) *kringv1.Capacity {
 	m := New(in)
-	return m.Summary(m.Now())
+	c, _ := m.Summary(m.Now())
+	return c
+}
+
+func warningsOf(in *Input) []*kringv1.Concern {
+	m := New(in)
+	_, warnings := m.Summary(m.Now())
+	return warnings
 }
 
 // The reports are means from clusters under a known part of their capacity.
@@ -95,14 +102,13 @@ func TestMeasuredLoads(t *testing.T) {
 }
 
 func TestWarningAndAdvice(t *testing.T) {
-	require.Empty(t, Concerns(summaryOf(inputOf(withoutZones(3), light()))))
+	require.Empty(t, warningsOf(inputOf(withoutZones(3), light())))
 
 	for name, table := range map[string]*ring.Table{"no zones": withoutZones(3), "zones": newTable("a", "b", "c")} {
 		m := New(inputOf(table, saturated()))
-		c := m.Summary(m.Now())
+		c, warnings := m.Summary(m.Now())
 		require.Greater(t, c.GetAfterLoss().GetPercent(), c.GetBusiest().GetPercent(), name)
 		require.NotEqual(t, c.GetLostNode(), c.GetAfterLoss().GetNodeId(), name)
-		warnings := Concerns(c)
 		require.Len(t, warnings, 1, name)
 		require.False(t, warnings[0].GetDegrades(), "a busy cluster stays healthy")
 		require.Contains(t, warnings[0].GetRemedy(), fmt.Sprint("--add ", c.GetNodesToAdd()), name)
@@ -128,7 +134,7 @@ func TestMoreNodesDoNotDivideAHotPartition(t *testing.T) {
 	in.PartitionLoads = []float64{40000}
 	c := summaryOf(in)
 	require.Zero(t, c.GetNodesToAdd())
-	require.Contains(t, Concerns(c)[0].GetRemedy(), "more nodes would not suffice")
+	require.Contains(t, warningsOf(in)[0].GetRemedy(), "more nodes would not suffice")
 
 	// A survey from before the load says little about its partitions.
 	in = inputOf(withoutZones(4), light())
@@ -181,7 +187,7 @@ func TestUnknownFigures(t *testing.T) {
 	require.Nil(t, m.Utilization(m.Now(), "n2", 0))
 	require.Nil(t, m.Utilization(m.Now(), "n3", 0))
 	require.Nil(t, m.Utilization(m.Now(), "n4", 0).SpacePercent)
-	require.EqualValues(t, 2, m.Summary(m.Now()).GetUnknownNodes())
+	require.EqualValues(t, 2, summaryOf(in).GetUnknownNodes())
 
 	c := summaryOf(&Input{Table: withoutZones(4)})
 	require.Nil(t, c.GetBusiest())
@@ -208,7 +214,7 @@ func TestSpace(t *testing.T) {
 	in.MinFreeBytes = 100
 	in.Reports["n2"] = Report{Load: &kringv1.Load{BytesOnDisk: 300, DiskFreeBytes: 200}}
 	m := New(in)
-	require.Equal(t, "75% of its disk space", Describe(m.Summary(m.Now()).GetBusiest()))
+	require.Equal(t, "75% of its disk space", Describe(summaryOf(in).GetBusiest()))
 	require.EqualValues(t, 125, m.Utilization(m.Now(), "n2", 200).GetSpacePercent())
 	require.EqualValues(t, 100, *m.spacePercent(&kringv1.Load{DiskFull: true}, 0))
 }
@@ -217,9 +223,11 @@ func TestDiskTimeIsEvidenceOnlyWithAQueue(t *testing.T) {
 	for queued, warnings := range map[uint32]int{0: 0, 30: 1} {
 		req := light()
 		req.Delays.Work.DiskTime, req.Delays.Disk = 0.95, &kringv1.Delays_Disk{QueuedPercent: queued}
-		c := summaryOf(inputOf(withoutZones(4), req))
+		in := inputOf(withoutZones(4), req)
+		c := summaryOf(in)
+		require.Equal(t, resourceDisk, c.GetAfterLoss().GetResource())
 		require.Equal(t, "95% of its disk time", Describe(c.GetBusiest()))
-		require.Len(t, Concerns(c), warnings)
+		require.Len(t, warningsOf(in), warnings)
 	}
 }
 

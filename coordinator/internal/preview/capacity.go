@@ -36,7 +36,7 @@ func (c *Cluster) addCapacity(out *kringv1.OperationPlan, t *dryRun, now, then *
 		return
 	}
 	out.Notes = append(out.Notes, fmt.Sprintf("the busiest node would then need %s (now: %s)",
-		capacity.Describe(after), capacity.Describe(before)))
+		capacity.Describe(then.Highest()), capacity.Describe(now.Highest())))
 	out.Verdict.Overload = c.overload(t, before, after)
 	if out.GetVerdict().GetOverload() != "" {
 		warn(out.GetVerdict().GetOverload())
