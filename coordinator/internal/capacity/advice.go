@@ -19,8 +19,8 @@ const (
 	// TargetPercent is the highest load that advice aims at. It leaves room for the error of the estimate.
 	TargetPercent = 85
 
-	// maxLosses bounds the nodes whose loss is tried: the busiest one of each of so many zones.
-	maxLosses = 4
+	// These bound the nodes whose loss is tried. With two of a zone, its weakest node survives at least one loss.
+	maxLosses, maxLossesPerZone = 6, 2
 	// Advice adds at most maxGrowth times the present nodes.
 	maxGrowth = 4
 )
@@ -133,10 +133,11 @@ func without(members []ring.Member, id ring.NodeID) []ring.Member {
 func likelyLosses(members []ring.Member, p placement) (ids []ring.NodeID) {
 	work := func(m ring.Member) float64 { return p.shares[m.Node].primary + p.shares[m.Node].copy }
 	busiestFirst := func(a, b ring.Member) int { return cmp.Compare(work(b), work(a)) }
-	seen := map[string]bool{}
+	tried := map[string]int{}
 	for _, m := range slices.SortedStableFunc(slices.Values(members), busiestFirst) {
-		if zone, _ := ring.SplitZone(m.Zone); !seen[zone] && len(ids) < maxLosses {
-			seen[zone], ids = true, append(ids, m.Node)
+		if zone, _ := ring.SplitZone(m.Zone); tried[zone] < maxLossesPerZone && len(ids) < maxLosses {
+			tried[zone]++
+			ids = append(ids, m.Node)
 		}
 	}
 	return ids

@@ -119,6 +119,19 @@ func TestWarningAndAdvice(t *testing.T) {
 	}
 }
 
+func TestTheWeakestNodeMustCarryALossToo(t *testing.T) {
+	for weak := range 4 {
+		table := withoutZones(4)
+		in, id := inputOf(table, light()), table.Members[weak].Node
+		req := light()
+		req.Delays.Millicores = 16
+		in.Reports[id] = Report{Meter: repeat(nil, req, maxReports)}
+		c := summaryOf(in)
+		require.EqualValues(t, id, c.GetAfterLoss().GetNodeId())
+		require.Greater(t, c.GetAfterLoss().GetPercent(), c.GetBusiest().GetPercent())
+	}
+}
+
 // In a zone of two, one node must take all the copies of the other.
 func TestLossInAZone(t *testing.T) {
 	req := report(0.99, 1860, 2793, 191, 1257)
