@@ -68,7 +68,7 @@ func readCoreTimes() (coreTimes, error) {
 // sumCoreTimes counts the time of programs with a low priority as idle, because they yield it to a node.
 func sumCoreTimes(boot []byte, bound *unix.CPUSet, all map[int64]procfs.CPUStat) coreTimes {
 	id := fnv.New64a()
-	fmt.Fprint(id, boot, *bound)
+	fmt.Fprint(id, string(boot), *bound)
 	t := coreTimes{id: id.Sum64(), cores: uint32(bound.Count())}
 	for core, s := range all {
 		if bound.IsSet(int(core)) {
