@@ -340,6 +340,7 @@ type Operation struct {
 	Add             uint32        `protobuf:"varint,56,opt,name=add,proto3" json:"add,omitempty"`                                // rebalance: nodes that do not exist yet, with weight and zone if those are set
 	GroupSize       uint32        `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`   // set groups; 0: none
 	GroupSizeBefore uint32        `protobuf:"varint,71,opt,name=group_size_before,json=groupSizeBefore,proto3" json:"group_size_before,omitempty"`
+	Force           bool          `protobuf:"varint,200,opt,name=force,proto3" json:"force,omitempty"`    // only in a request: drain or remove although that overloads the remaining nodes
 	Clients         *ClientImpact `protobuf:"bytes,220,opt,name=clients,proto3" json:"clients,omitempty"` // stored from cluster level 16 on; absent: not measured
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -583,6 +584,13 @@ func (x *Operation) GetGroupSizeBefore() uint32 {
 		return x.GroupSizeBefore
 	}
 	return 0
+}
+
+func (x *Operation) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
 }
 
 func (x *Operation) GetClients() *ClientImpact {
@@ -1097,6 +1105,7 @@ type Verdict struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Obstacle      string                 `protobuf:"bytes,1,opt,name=obstacle,proto3" json:"obstacle,omitempty"` // why the operation cannot finish, and the remedy; empty: it can
 	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Overload      string                 `protobuf:"bytes,200,opt,name=overload,proto3" json:"overload,omitempty"` // why the operation is refused unless it is forced; it is also among the warnings
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1145,19 +1154,28 @@ func (x *Verdict) GetWarnings() []string {
 	return nil
 }
 
+func (x *Verdict) GetOverload() string {
+	if x != nil {
+		return x.Overload
+	}
+	return ""
+}
+
 type NodeBalance struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	NodeId          string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	CopiesBefore    uint32                 `protobuf:"varint,2,opt,name=copies_before,json=copiesBefore,proto3" json:"copies_before,omitempty"`
-	CopiesAfter     uint32                 `protobuf:"varint,3,opt,name=copies_after,json=copiesAfter,proto3" json:"copies_after,omitempty"`
-	PrimariesBefore uint32                 `protobuf:"varint,4,opt,name=primaries_before,json=primariesBefore,proto3" json:"primaries_before,omitempty"`
-	PrimariesAfter  uint32                 `protobuf:"varint,5,opt,name=primaries_after,json=primariesAfter,proto3" json:"primaries_after,omitempty"`
-	Share           float64                `protobuf:"fixed64,6,opt,name=share,proto3" json:"share,omitempty"`                      // of all copies, by weight and zones
-	Bytes           *NodeBytes             `protobuf:"bytes,50,opt,name=bytes,proto3" json:"bytes,omitempty"`                       // only in a dry run
-	DiskUsed        *NodeBytes             `protobuf:"bytes,51,opt,name=disk_used,json=diskUsed,proto3" json:"disk_used,omitempty"` // likewise, by the node's own files; absent: the node has not reported its disk
-	DiskFree        *NodeBytes             `protobuf:"bytes,52,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"` // likewise
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	NodeId            string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	CopiesBefore      uint32                 `protobuf:"varint,2,opt,name=copies_before,json=copiesBefore,proto3" json:"copies_before,omitempty"`
+	CopiesAfter       uint32                 `protobuf:"varint,3,opt,name=copies_after,json=copiesAfter,proto3" json:"copies_after,omitempty"`
+	PrimariesBefore   uint32                 `protobuf:"varint,4,opt,name=primaries_before,json=primariesBefore,proto3" json:"primaries_before,omitempty"`
+	PrimariesAfter    uint32                 `protobuf:"varint,5,opt,name=primaries_after,json=primariesAfter,proto3" json:"primaries_after,omitempty"`
+	Share             float64                `protobuf:"fixed64,6,opt,name=share,proto3" json:"share,omitempty"`                                                  // of all copies, by weight and zones
+	Bytes             *NodeBytes             `protobuf:"bytes,50,opt,name=bytes,proto3" json:"bytes,omitempty"`                                                   // only in a dry run
+	DiskUsed          *NodeBytes             `protobuf:"bytes,51,opt,name=disk_used,json=diskUsed,proto3" json:"disk_used,omitempty"`                             // likewise, by the node's own files; absent: the node has not reported its disk
+	DiskFree          *NodeBytes             `protobuf:"bytes,52,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`                             // likewise
+	UtilizationBefore *Utilization           `protobuf:"bytes,200,opt,name=utilization_before,json=utilizationBefore,proto3" json:"utilization_before,omitempty"` // only in a dry run; absent: not known
+	UtilizationAfter  *Utilization           `protobuf:"bytes,201,opt,name=utilization_after,json=utilizationAfter,proto3" json:"utilization_after,omitempty"`    // likewise
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NodeBalance) Reset() {
@@ -1249,6 +1267,20 @@ func (x *NodeBalance) GetDiskUsed() *NodeBytes {
 func (x *NodeBalance) GetDiskFree() *NodeBytes {
 	if x != nil {
 		return x.DiskFree
+	}
+	return nil
+}
+
+func (x *NodeBalance) GetUtilizationBefore() *Utilization {
+	if x != nil {
+		return x.UtilizationBefore
+	}
+	return nil
+}
+
+func (x *NodeBalance) GetUtilizationAfter() *Utilization {
+	if x != nil {
+		return x.UtilizationAfter
 	}
 	return nil
 }
@@ -2954,7 +2986,7 @@ var File_kring_v1_operations_proto protoreflect.FileDescriptor
 
 const file_kring_v1_operations_proto_rawDesc = "" +
 	"\n" +
-	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xe8\b\n" +
+	"\x19kring/v1/operations.proto\x12\bkring.v1\x1a\x17kring/v1/capacity.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xff\b\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.kring.v1.OperationKindR\x04kind\x12\x17\n" +
@@ -2990,7 +3022,8 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x03add\x188 \x01(\rR\x03add\x12\x1d\n" +
 	"\n" +
 	"group_size\x18F \x01(\rR\tgroupSize\x12*\n" +
-	"\x11group_size_before\x18G \x01(\rR\x0fgroupSizeBefore\x121\n" +
+	"\x11group_size_before\x18G \x01(\rR\x0fgroupSizeBefore\x12\x15\n" +
+	"\x05force\x18\xc8\x01 \x01(\bR\x05force\x121\n" +
 	"\aclients\x18\xdc\x01 \x01(\v2\x16.kring.v1.ClientImpactR\aclients\"@\n" +
 	"\fClientImpact\x120\n" +
 	"\aperiods\x18\x01 \x03(\v2\x16.kring.v1.ClientPeriodR\aperiods\"\xf3\x01\n" +
@@ -3033,10 +3066,11 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x05nodes\x18\x04 \x03(\v2\x15.kring.v1.NodeBalanceR\x05nodes\x12+\n" +
 	"\x05moves\x18\x05 \x03(\v2\x15.kring.v1.PlannedMoveR\x05moves\x12\x14\n" +
 	"\x05notes\x18\x06 \x03(\tR\x05notes\x12+\n" +
-	"\averdict\x182 \x01(\v2\x11.kring.v1.VerdictR\averdict\"A\n" +
+	"\averdict\x182 \x01(\v2\x11.kring.v1.VerdictR\averdict\"^\n" +
 	"\aVerdict\x12\x1a\n" +
 	"\bobstacle\x18\x01 \x01(\tR\bobstacle\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xe7\x02\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12\x1b\n" +
+	"\boverload\x18\xc8\x01 \x01(\tR\boverload\"\xf3\x03\n" +
 	"\vNodeBalance\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12#\n" +
 	"\rcopies_before\x18\x02 \x01(\rR\fcopiesBefore\x12!\n" +
@@ -3046,7 +3080,9 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x05share\x18\x06 \x01(\x01R\x05share\x12)\n" +
 	"\x05bytes\x182 \x01(\v2\x13.kring.v1.NodeBytesR\x05bytes\x120\n" +
 	"\tdisk_used\x183 \x01(\v2\x13.kring.v1.NodeBytesR\bdiskUsed\x120\n" +
-	"\tdisk_free\x184 \x01(\v2\x13.kring.v1.NodeBytesR\bdiskFree\"9\n" +
+	"\tdisk_free\x184 \x01(\v2\x13.kring.v1.NodeBytesR\bdiskFree\x12E\n" +
+	"\x12utilization_before\x18\xc8\x01 \x01(\v2\x15.kring.v1.UtilizationR\x11utilizationBefore\x12C\n" +
+	"\x11utilization_after\x18\xc9\x01 \x01(\v2\x15.kring.v1.UtilizationR\x10utilizationAfter\"9\n" +
 	"\tNodeBytes\x12\x16\n" +
 	"\x06before\x18\x01 \x01(\x04R\x06before\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\"}\n" +
@@ -3302,10 +3338,11 @@ var file_kring_v1_operations_proto_goTypes = []any{
 	(*SetDefaultTTLResponse)(nil),   // 36: kring.v1.SetDefaultTTLResponse
 	(*SetPrimaryZonesRequest)(nil),  // 37: kring.v1.SetPrimaryZonesRequest
 	(*SetPrimaryZonesResponse)(nil), // 38: kring.v1.SetPrimaryZonesResponse
-	(*Replica)(nil),                 // 39: kring.v1.Replica
-	(*DefaultTTL)(nil),              // 40: kring.v1.DefaultTTL
-	(*SetSidelineRequest)(nil),      // 41: kring.v1.SetSidelineRequest
-	(*SetSidelineResponse)(nil),     // 42: kring.v1.SetSidelineResponse
+	(*Utilization)(nil),             // 39: kring.v1.Utilization
+	(*Replica)(nil),                 // 40: kring.v1.Replica
+	(*DefaultTTL)(nil),              // 41: kring.v1.DefaultTTL
+	(*SetSidelineRequest)(nil),      // 42: kring.v1.SetSidelineRequest
+	(*SetSidelineResponse)(nil),     // 43: kring.v1.SetSidelineResponse
 }
 var file_kring_v1_operations_proto_depIdxs = []int32{
 	0,  // 0: kring.v1.Operation.kind:type_name -> kring.v1.OperationKind
@@ -3326,47 +3363,49 @@ var file_kring_v1_operations_proto_depIdxs = []int32{
 	14, // 15: kring.v1.NodeBalance.bytes:type_name -> kring.v1.NodeBytes
 	14, // 16: kring.v1.NodeBalance.disk_used:type_name -> kring.v1.NodeBytes
 	14, // 17: kring.v1.NodeBalance.disk_free:type_name -> kring.v1.NodeBytes
-	1,  // 18: kring.v1.ChangeOperationRequest.state:type_name -> kring.v1.OperationState
-	4,  // 19: kring.v1.ChangeOperationResponse.operation:type_name -> kring.v1.Operation
-	8,  // 20: kring.v1.ListOperationsResponse.operations:type_name -> kring.v1.OperationProgress
-	21, // 21: kring.v1.Rebalance.guard:type_name -> kring.v1.Guard
-	20, // 22: kring.v1.SetRebalanceRequest.rebalance:type_name -> kring.v1.Rebalance
-	20, // 23: kring.v1.SetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
-	20, // 24: kring.v1.GetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
-	26, // 25: kring.v1.GetRebalanceResponse.transfers:type_name -> kring.v1.Transfer
-	27, // 26: kring.v1.GetRebalanceResponse.clients:type_name -> kring.v1.ClientLatency
-	13, // 27: kring.v1.GetRebalanceResponse.nodes:type_name -> kring.v1.NodeBalance
-	20, // 28: kring.v1.GetRebalanceResponse.chosen:type_name -> kring.v1.Rebalance
-	33, // 29: kring.v1.Transfer.account:type_name -> kring.v1.MoveAccount
-	30, // 30: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
-	2,  // 31: kring.v1.Event.type:type_name -> kring.v1.Event.Type
-	39, // 32: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
-	3,  // 33: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
-	40, // 34: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
-	40, // 35: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
-	9,  // 36: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
-	16, // 37: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
-	18, // 38: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
-	22, // 39: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
-	35, // 40: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
-	41, // 41: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
-	37, // 42: kring.v1.OperationsService.SetPrimaryZones:input_type -> kring.v1.SetPrimaryZonesRequest
-	24, // 43: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
-	28, // 44: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
-	10, // 45: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
-	17, // 46: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
-	19, // 47: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
-	23, // 48: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
-	36, // 49: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
-	42, // 50: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
-	38, // 51: kring.v1.OperationsService.SetPrimaryZones:output_type -> kring.v1.SetPrimaryZonesResponse
-	25, // 52: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
-	29, // 53: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
-	45, // [45:54] is the sub-list for method output_type
-	36, // [36:45] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	39, // 18: kring.v1.NodeBalance.utilization_before:type_name -> kring.v1.Utilization
+	39, // 19: kring.v1.NodeBalance.utilization_after:type_name -> kring.v1.Utilization
+	1,  // 20: kring.v1.ChangeOperationRequest.state:type_name -> kring.v1.OperationState
+	4,  // 21: kring.v1.ChangeOperationResponse.operation:type_name -> kring.v1.Operation
+	8,  // 22: kring.v1.ListOperationsResponse.operations:type_name -> kring.v1.OperationProgress
+	21, // 23: kring.v1.Rebalance.guard:type_name -> kring.v1.Guard
+	20, // 24: kring.v1.SetRebalanceRequest.rebalance:type_name -> kring.v1.Rebalance
+	20, // 25: kring.v1.SetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
+	20, // 26: kring.v1.GetRebalanceResponse.rebalance:type_name -> kring.v1.Rebalance
+	26, // 27: kring.v1.GetRebalanceResponse.transfers:type_name -> kring.v1.Transfer
+	27, // 28: kring.v1.GetRebalanceResponse.clients:type_name -> kring.v1.ClientLatency
+	13, // 29: kring.v1.GetRebalanceResponse.nodes:type_name -> kring.v1.NodeBalance
+	20, // 30: kring.v1.GetRebalanceResponse.chosen:type_name -> kring.v1.Rebalance
+	33, // 31: kring.v1.Transfer.account:type_name -> kring.v1.MoveAccount
+	30, // 32: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
+	2,  // 33: kring.v1.Event.type:type_name -> kring.v1.Event.Type
+	40, // 34: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
+	3,  // 35: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
+	41, // 36: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
+	41, // 37: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
+	9,  // 38: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
+	16, // 39: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
+	18, // 40: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
+	22, // 41: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
+	35, // 42: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
+	42, // 43: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
+	37, // 44: kring.v1.OperationsService.SetPrimaryZones:input_type -> kring.v1.SetPrimaryZonesRequest
+	24, // 45: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
+	28, // 46: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
+	10, // 47: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
+	17, // 48: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
+	19, // 49: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
+	23, // 50: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
+	36, // 51: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
+	43, // 52: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
+	38, // 53: kring.v1.OperationsService.SetPrimaryZones:output_type -> kring.v1.SetPrimaryZonesResponse
+	25, // 54: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
+	29, // 55: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
+	47, // [47:56] is the sub-list for method output_type
+	38, // [38:47] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_operations_proto_init() }
@@ -3374,6 +3413,7 @@ func file_kring_v1_operations_proto_init() {
 	if File_kring_v1_operations_proto != nil {
 		return
 	}
+	file_kring_v1_capacity_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_sideline_proto_init()
 	type x struct{}
