@@ -141,6 +141,14 @@ var knownDifferences = []difference{
 		section: "0.7.0", words: "### Added", reason: "a new route, parameter, field or command",
 		was: `no_route|method_not_allowed|unknown query parameter|is not a field|op is \\"|^answer: exit 2`,
 	},
+	{
+		section: unreleased, words: "how full each node is", reason: "new fields",
+		change: `\.(capacity|utilization)\b[^:]*: absent → `,
+	},
+	{
+		section: unreleased, words: "Previews show the load", reason: "one more note",
+		now: `the busiest node would then need|the load of the nodes is not known`, change: `\.notes\[\d+\]: absent → `,
+	},
 }
 
 // differencesBetween returns the known differences of the sections after one release, up to another one.
