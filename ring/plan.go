@@ -152,7 +152,7 @@ type PlanOptions struct {
 //     prefer the node come first. A growing node is filled up to floor(share). A node above ceil(share·1.05) is drained
 //     down to that number.
 //  6. Only the in-sync replicas of the best Settings.PrimaryRank are primaries. A primary stays, or moves to the preferred
-//     owner within the same slack.
+//     owner within a slack of 1%.
 //  7. Heavy partitions are evened out by their weights: the copies of large ones, and the primaries of hot ones. Rules 5 and 6
 //     count only the ordinary partitions, and the shares make up for what the heavy ones and near reads leave uneven.
 //  8. With Settings.GroupSize, the copies of a partition prefer the nodes of one group. Rules 1 to 4 come first.

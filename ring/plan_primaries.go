@@ -76,7 +76,7 @@ func (p *placer) setPrimaryShares() {
 	}
 	for i := range p.nodes {
 		q := &p.nodes[i].primaries
-		q.setBounds(balanceTolerance)
+		q.setBounds(primaryTolerance)
 		// With few partitions, rounding up would let a node be primary of far more than 1.10 of its share.
 		q.maxLoad = min(q.maxLoad, max(q.targetLoad, int(float64((q.share+q.heavyOffset)*(1+2*balanceTolerance))-q.heavyOffset)))
 	}

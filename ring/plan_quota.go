@@ -6,8 +6,12 @@ import (
 	"slices"
 )
 
-// balanceTolerance is ε: how far, relative to its share, a node may deviate before copies or primaries move for balance alone.
-const balanceTolerance = 0.05
+const (
+	// balanceTolerance is ε: how far, relative to its share, a node may deviate before copies move for balance alone.
+	balanceTolerance = 0.05
+	// primaryTolerance is the same for primaries. A handover copies no data, and the busiest node limits the cluster.
+	primaryTolerance = 0.01
+)
 
 // quota says how many partitions of some kind a node or a group should have, and how many it has in the plan so far. The copies of a
 // node, its primaries, and the partitions of a group each have one.

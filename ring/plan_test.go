@@ -312,6 +312,7 @@ func TestAGrownClusterIsAsEvenAsAFreshOne(t *testing.T) {
 		received := 0
 		for _, n := range checkPlan(t, table, options).Nodes {
 			require.InDelta(t, n.Share, n.Copies, 2, "%v: %s", c.zones, n.Node)
+			require.LessOrEqual(t, float64(n.Primaries), 1.02*1024*n.LoadShare, "%v: %s", c.zones, n.Node)
 			received += n.Copies * oneIf(slices.Contains(options.Growing, n.Node))
 		}
 		require.Equal(t, received, moved, "%v: copies move only to the joiners", c.zones)

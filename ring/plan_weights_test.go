@@ -73,7 +73,7 @@ func TestPrimariesFollowZipfKeys(t *testing.T) {
 		t.Logf("%d nodes: from %.2f to %.2f with %d handovers", nodes, worst(before, before.Members, load, primaryOf),
 			worst(after, after.Members, load, primaryOf), handovers(before, after))
 		require.LessOrEqual(t, worst(after, after.Members, load, primaryOf), most, "%d nodes", nodes)
-		require.LessOrEqual(t, handovers(before, after), 8*nodes+10)
+		require.LessOrEqual(t, handovers(before, after), 9*nodes+10)
 		require.Zero(t, moved)
 	}
 }
