@@ -158,6 +158,7 @@ func checkComparable(runs []*Result) (notes []string, err error) {
 	asked := func(r *Result) Settings {
 		s := r.Settings
 		s.Hot, s.Seed, s.Connections = nil, 0, 0 // Hot and Connections are compared below; repeats may have different seeds
+		s.Verified = false                       // earlier releases did not verify short values
 		return s
 	}
 	connections := 0 // earlier releases and some targets do not record them
@@ -177,6 +178,9 @@ func checkComparable(runs []*Result) (notes []string, err error) {
 		}
 		if (first.Settings.Hot == nil) != (r.Settings.Hot == nil) || first.Settings.Hot != nil && *first.Settings.Hot != *r.Settings.Hot {
 			return nil, errors.New("the runs had different hotspots")
+		}
+		if r.Settings.Verified != first.Settings.Verified {
+			note("only some of the runs verified their answers, which takes the generator's time")
 		}
 		if r.Target.Name != first.Target.Name {
 			note(fmt.Sprintf("the targets differ: %s and %s", first.Target.Name, r.Target.Name))
@@ -218,7 +222,7 @@ func (d *Difference) Format(value float64) string {
 	switch {
 	case strings.HasSuffix(d.Figure, "(bytes)"):
 		return wording.Size(uint64(math.Round(value)))
-	case value >= 1000:
+	case math.Round(value) >= 1000:
 		return formatCount(value)
 	}
 	const significantDigits = 4

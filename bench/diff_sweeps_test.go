@@ -79,6 +79,7 @@ func TestDiffSaysThatSingleRunsNeedRepeats(t *testing.T) {
 
 func TestDiffPrintsSizesAsSizes(t *testing.T) {
 	require.Equal(t, "120.0 MiB", (&Difference{Figure: "peak memory (bytes)"}).Format(120<<20))
+	require.Equal(t, "1,000", new(Difference).Format(999.9999999999998))
 	for value, text := range map[float64]string{0: "0", 123456: "123,456", 100: "100", 2.5: "2.5", 1e-5: "0.00001"} {
 		require.Equal(t, text, new(Difference).Format(value))
 	}

@@ -4,6 +4,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -99,6 +100,12 @@ func TestDiffRefusesTheUnlike(t *testing.T) {
 	_, notes, err := Diff(repeats(100), other, 0.05)
 	require.NoError(t, err, "repeats may have seeds of their own")
 	assert.Len(t, notes, 3)
+
+	other = repeats(100)
+	other[0].Settings.Verified = !other[0].Settings.Verified
+	_, notes, err = Diff(repeats(100), other, 0.05)
+	require.NoError(t, err, "earlier releases did not verify short values")
+	assert.Contains(t, strings.Join(notes, "\n"), "verified their answers")
 }
 
 func TestStudent(t *testing.T) {

@@ -1,16 +1,12 @@
 package bench
 
-import (
-	"sync"
-	"sync/atomic"
-)
+import "sync"
 
 // keyHistory remembers what the target has acknowledged for the keys of a set, so that later answers can be compared
 // with it. Its memory is bounded: keys share slots, and a key that has lost its slot is checked less strictly. Other
 // writers only raise versions, so they cannot make a correct answer look wrong.
 type keyHistory struct {
-	slots   []historySlot   // nil if no operation writes
-	deleted []atomic.Uint64 // has a bit for each key that a delete was sent for; nil if no operation deletes
+	slots []historySlot // nil if no operation writes
 }
 
 type historySlot struct {
@@ -20,18 +16,11 @@ type historySlot struct {
 	swapped uint64 // the version that the last successful compare-and-set has replaced
 }
 
-const (
-	maxHistorySlots = 1 << 15
-	maxDeletedWords = 1 << 20
-	bitsPerWord     = 64
-)
+const maxHistorySlots = 1 << 15
 
 func (h *keyHistory) prepareFor(kind Kind, keys uint64) {
 	if kind.Mutates() && h.slots == nil {
 		h.slots = make([]historySlot, max(1, min(keys, maxHistorySlots)))
-	}
-	if kind == OpDelete {
-		h.deleted = make([]atomic.Uint64, min(keys/bitsPerWord+1, maxDeletedWords))
 	}
 }
 
@@ -61,17 +50,4 @@ func (h *keyHistory) recordWrite(number, version, swapped uint64) (swappedTwice 
 	swappedTwice = swapped != 0 && swapped == s.swapped
 	s.version, s.swapped = max(s.version, version), max(s.swapped, swapped)
 	return swappedTwice
-}
-
-func (h *keyHistory) deletedWord(number uint64) *atomic.Uint64 {
-	return &h.deleted[number/bitsPerWord%uint64(len(h.deleted))]
-}
-
-// markDeleted must be called before a delete is sent.
-func (h *keyHistory) markDeleted(number uint64) {
-	h.deletedWord(number).Or(1 << (number % bitsPerWord))
-}
-
-func (h *keyHistory) mayBeDeleted(number uint64) bool {
-	return h.deleted != nil && h.deletedWord(number).Load()&(1<<(number%bitsPerWord)) != 0
 }

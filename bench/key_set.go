@@ -57,8 +57,8 @@ func (s *KeySet) Writes() bool { return slices.ContainsFunc(s.kinds, Kind.Mutate
 // Deletes reports whether the operations delete keys.
 func (s *KeySet) Deletes() bool { return s.hasOpKind(OpDelete) }
 
-// MarkComplete records that every key exists. From then on, the absence of a key that no operation has deleted is a
-// wrong answer. Call it before a run.
+// MarkComplete records that every key exists. From then on, an absent key is a wrong answer, unless the operations
+// delete keys. Call it before a run.
 func (s *KeySet) MarkComplete() { s.isComplete = true }
 
 // Range returns the keys from the first one to the last one that an insert has begun to write. Those of earlier runs

@@ -63,6 +63,8 @@ type Result struct {
 	Notes []string `json:"notes,omitempty"`
 	// Thresholds has the outcome of each limit in Config.Thresholds.
 	Thresholds []Threshold `json:"thresholds,omitempty"`
+
+	sawWrongAnswer bool // also in the warm-up, which Errors leaves out
 }
 
 // ByKind holds the figures of one kind of operation in a Result.
@@ -71,7 +73,7 @@ type ByKind struct {
 	Service   Summary           `json:"service"` // measured from the real start
 	Errors    map[string]uint64 `json:"errors,omitempty"`
 	PerSecond float64           `json:"operations_per_second"`
-	// Misses counts the successful operations that found a key absent which the workload had deleted. Conflicts counts
+	// Misses counts the successful operations that found a key absent, in a workload that deletes. Conflicts counts
 	// those of OpCAS whose condition failed.
 	Misses    uint64 `json:"misses,omitempty"`
 	Conflicts uint64 `json:"conflicts,omitempty"`
@@ -183,6 +185,7 @@ func (r *Runner) describeAnswers(res *Result, read valueSizes) {
 			"earlier runs left values with another size than --value-size %s: --load writes all keys again", m.Sizes))
 	}
 	if wrong := r.firstWrongAnswer.Load(); wrong != nil {
+		res.sawWrongAnswer = true
 		res.Notes = append(res.Notes, "the first wrong answer: "+wrong.Message)
 	}
 }
@@ -227,6 +230,8 @@ func (r *Result) Err() error {
 	switch n := r.Errors[kverr.Name(kverr.Corrupt)]; {
 	case n > 0:
 		return fmt.Errorf("%d values were read back wrong", n)
+	case r.sawWrongAnswer:
+		return errors.New("an answer in the warm-up was wrong")
 	case r.Operations == 0 && r.Failed > 0:
 		return fmt.Errorf("all of %d operations failed: %s", r.Failed, formatErrors(r.Errors))
 	case r.Operations == 0 && r.failedOrMissingOps() > 0:

@@ -51,6 +51,11 @@ func TestStagesFollowTheirSchedule(t *testing.T) {
 	}
 }
 
+func TestThresholdRoundsTheMeanRateOfStages(t *testing.T) {
+	r := runStages(t, "1s:100,2s:0-100", 0, time.Hour)
+	require.Equal(t, "66.667/s held, at least 50/s required", Thresholds{MinRate: 50}.evaluateRate(r).Text)
+}
+
 func TestPeakIsNotHeldAlthoughTheRunCatchesUp(t *testing.T) {
 	r := runStages(t, "1s:100,1s:2000,4s:100", 0, time.Hour)
 	require.Equal(t, r.Account.Due, r.Account.Answered)

@@ -251,7 +251,8 @@ func (s *Sweep) runStep(ctx context.Context, r *SweepResult, p Pace) (*Result, e
 		return nil, fmt.Errorf("the sweep was cut short: %w", err)
 	}
 	// Above a rate that was measured, a step in which everything fails is a result.
-	if err := res.Err(); err != nil && (len(r.Steps) == 0 || res.Errors[kverr.Name(kverr.Corrupt)] > 0) {
+	isWrong := res.Errors[kverr.Name(kverr.Corrupt)] > 0 || res.sawWrongAnswer
+	if err := res.Err(); err != nil && (len(r.Steps) == 0 || isWrong) {
 		return nil, err
 	}
 	return res, nil

@@ -83,7 +83,7 @@ func (t Thresholds) evaluateRate(r *Result) Threshold {
 	reached := fmt.Sprintf("%.1f/s reached", r.Throughput)
 	held := r.Settings.Rate >= t.MinRate && r.Held()
 	if held {
-		reached = fmt.Sprintf("%g/s held", r.Settings.Rate)
+		reached = fmt.Sprintf("%g/s held", math.Round(r.Settings.Rate*1000)/1000) // the mean of stages has many digits
 	}
 	text := fmt.Sprintf("%s, at least %g/s required", reached, t.MinRate)
 	return Threshold{Name: "min_rate", Met: held || r.Throughput >= t.MinRate, Text: text}

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 
 	"github.com/kringdb/kring/proto/kverr"
@@ -12,7 +13,7 @@ type opResult struct {
 	value    []byte // read by OpGet, otherwise written
 	version  uint64
 	read     valueSizes
-	missed   bool // a key was absent, because the workload had deleted it
+	missed   bool // a key was absent, and the workload deletes keys
 	conflict bool // another write came between the read and the write of OpCAS
 }
 
@@ -62,11 +63,20 @@ func (w *workerState) minVersion(number uint64) uint64 {
 	return w.op.set.history.minVersion(number)
 }
 
-func checkVersion(key []byte, version, minVersion uint64) error {
-	if version != 0 && version < minVersion {
-		return kverr.Newf(kverr.Corrupt, "key %q: version %d, after %d was acknowledged", key, version, minVersion)
+// recordWrite records the version of an acknowledged write, which must be above minVersion.
+func (w *workerState) recordWrite(key []byte, number, minVersion, version uint64) error {
+	if !w.tracksVersions() || version == 0 {
+		return nil
+	}
+	w.op.set.history.recordWrite(number, version, 0)
+	if version <= minVersion {
+		return outdatedVersionError(key, version, minVersion)
 	}
 	return nil
+}
+
+func outdatedVersionError(key []byte, version, minVersion uint64) error {
+	return kverr.Newf(kverr.Corrupt, "key %q: version %d, after %d was acknowledged", key, version, minVersion)
 }
 
 // checkValue verifies a value that the target has returned, and records its size.
@@ -78,17 +88,18 @@ func (w *workerState) checkValue(key, value []byte) error {
 	return nil
 }
 
-// checkAbsence returns nil if the workload may have deleted the key with this number.
-func (w *workerState) checkAbsence(number uint64) error {
+// checkAbsence classifies the absence of a key. A workload that deletes keys must expect that for each of them, because
+// other generators may run it too. what precedes the key with this number in the error.
+func (w *workerState) checkAbsence(what string, number uint64) error {
 	set := w.op.set
 	switch {
 	case set == nil:
-	case set.history.mayBeDeleted(number):
+	case set.Deletes():
 		w.result.missed = true
 		return nil
 	case set.isComplete && !w.runner.config.Unverified:
-		return kverr.Newf(kverr.Corrupt, "key %q is absent, although it existed and this run has not deleted it",
-			set.keys.Append(nil, number))
+		return kverr.Newf(kverr.Corrupt, "%s %q existed, and is absent now; if a TTL or another program removes "+
+			"these keys, choose another --key-prefix", what, set.keys.Append(nil, number))
 	}
 	return kverr.New(kverr.NotFound, "")
 }
@@ -96,7 +107,7 @@ func (w *workerState) checkAbsence(number uint64) error {
 // checkRead verifies the answer to the read of one key.
 func (w *workerState) checkRead(key []byte, number, minVersion uint64, read Read, err error) error {
 	if kverr.CodeOf(err) == kverr.NotFound {
-		return w.checkAbsence(number)
+		return w.checkAbsence("key", number)
 	}
 	if err != nil {
 		return err
@@ -104,7 +115,10 @@ func (w *workerState) checkRead(key []byte, number, minVersion uint64, read Read
 	if err := w.checkValue(key, read.Value); err != nil {
 		return err
 	}
-	return checkVersion(key, read.Version, minVersion)
+	if read.Version != 0 && read.Version < minVersion {
+		return outdatedVersionError(key, read.Version, minVersion)
+	}
+	return nil
 }
 
 func (w *workerState) get(ctx context.Context) (Read, error) {
@@ -137,11 +151,10 @@ func (w *workerState) write(ctx context.Context) (err error) {
 		version, err = target.Put(ctx, op.Key, op.Value)
 	}
 	w.result.version = version
-	if err != nil || !w.tracksVersions() {
+	if err != nil {
 		return err
 	}
-	op.set.history.recordWrite(op.number, version, 0)
-	return checkVersion(op.Key, version, minVersion)
+	return w.recordWrite(op.Key, op.number, minVersion, version)
 }
 
 // compareAndSwap reads the key, and writes it if it still has that version. A conflict is a correct answer.
@@ -169,7 +182,7 @@ func (w *workerState) compareAndSwap(ctx context.Context) error {
 		return kverr.Newf(kverr.Corrupt, "key %q: a write that expected version %d succeeded after another write",
 			op.Key, read.Version)
 	}
-	return checkVersion(op.Key, version, max(minVersion, read.Version+1))
+	return w.recordWrite(op.Key, op.number, max(minVersion, read.Version), version)
 }
 
 func (w *workerState) increment(ctx context.Context) error {
@@ -209,12 +222,13 @@ func (w *workerState) list(ctx context.Context) error {
 	}
 	own, next, listed := KeyRange{Prefix: op.set.keys.Prefix}, op.number, 0
 	skipTo := func(number uint64) error { // failed inserts leave gaps after the loaded keys
-		for ; next < min(number, op.set.keys.Count); next++ {
-			if err := w.checkAbsence(next); err != nil {
-				return err
-			}
+		if next >= min(number, op.set.keys.Count) {
+			return nil
 		}
-		return nil
+		if err := w.checkAbsence("key", next); kverr.CodeOf(err) == kverr.Corrupt {
+			return err
+		}
+		return nil // with --no-load, a listing of fewer keys is still a success
 	}
 	w.buffer = w.buffer[:0] // the previous key
 	err := t.List(ctx, op.Listing, func(key, value []byte) error {
@@ -232,7 +246,8 @@ func (w *workerState) list(ctx context.Context) error {
 			return err
 		}
 		next = number + 1
-		if op.Listing.Values && number < op.set.keys.Count { // no survey has checked who wrote the later keys
+		// Only a workload that inserts has checked who wrote the later keys.
+		if op.Listing.Values && (number < op.set.keys.Count || op.set.hasOpKind(OpInsert)) {
 			return w.checkValue(key, value)
 		}
 		return nil
@@ -240,6 +255,8 @@ func (w *workerState) list(ctx context.Context) error {
 	switch {
 	case err != nil, listed > 0 && listed == op.Listing.Limit:
 		return err
+	case listed == 0:
+		return w.checkAbsence("key", op.number)
 	case op.Listing.Prefix != nil:
 		return skipTo(op.number + keysPerPrefix)
 	}
@@ -256,19 +273,23 @@ func (w *workerState) batch(ctx context.Context) error {
 	for _, number := range op.numbers {
 		w.minVersions = append(w.minVersions, w.minVersion(number))
 	}
-	return t.batch(ctx, op.Keys, op.Values, func(i int, answer Read, err error) error {
+	var failure error
+	err := t.batch(ctx, op.Keys, op.Values, func(i int, answer Read, err error) error {
 		if op.Kind == OpBatchGet {
-			return w.checkRead(op.Keys[i], op.numbers[i], w.minVersions[i], answer, err)
+			err = w.checkRead(op.Keys[i], op.numbers[i], w.minVersions[i], answer, err)
+		} else if err == nil {
+			err = w.recordWrite(op.Keys[i], op.numbers[i], w.minVersions[i], answer.Version)
 		}
 		if i == 0 {
 			w.result.version = answer.Version
 		}
-		if err != nil || !w.tracksVersions() {
-			return err
+		if err != nil && kverr.CodeOf(err) != kverr.Corrupt { // it must not hide a wrong answer for a later key
+			failure = cmp.Or(failure, err)
+			return nil
 		}
-		op.set.history.recordWrite(op.numbers[i], answer.Version, 0)
-		return checkVersion(op.Keys[i], answer.Version, w.minVersions[i])
+		return err
 	})
+	return cmp.Or(err, failure)
 }
 
 func (w *workerState) transact(ctx context.Context) (err error) {
@@ -283,15 +304,8 @@ func (w *workerState) transact(ctx context.Context) (err error) {
 	} else {
 		err = t.Transfer(ctx, op.Keys, op.Values, w.checkValue)
 	}
-	if kverr.CodeOf(err) == kverr.NotFound && op.set != nil { // the error does not say which key is absent
-		for _, number := range op.numbers {
-			if op.set.history.mayBeDeleted(number) {
-				return w.checkAbsence(number)
-			}
-		}
-		if op.set.isComplete && !w.runner.config.Unverified {
-			return kverr.Newf(kverr.Corrupt, "a key of the transaction on %q is absent, although it existed", op.Key)
-		}
+	if kverr.CodeOf(err) == kverr.NotFound {
+		return w.checkAbsence("a key of the transaction on", op.number)
 	}
 	if err == nil && previous > 0 { // a transaction returns no versions, but it must have raised them
 		op.set.history.recordWrite(op.number, previous+1, 0)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -52,6 +53,9 @@ func (s *faultyStore) Put(ctx context.Context, key, value []byte) (uint64, error
 	switch {
 	case s.hasFault("old version"):
 		return 1, nil
+	case s.hasFault("same version"):
+		read, err := s.Memory.Get(ctx, key, nil)
+		return read.Version, err
 	case s.hasFault("lost write"):
 		s.version++
 		return s.version, nil
@@ -169,11 +173,12 @@ func runOnFaultyStore(t *testing.T, mix *Mix, fault string) *Result {
 
 func TestWrongAnswerFailsTheRun(t *testing.T) {
 	reads, listings := []string{"wrong value", "lost key"}, []string{"lost key", "repeated key", "early end"}
+	writes := []string{"old version", "same version"}
 	for workload, faults := range map[string][]string{
 		"get": reads, "rmw": reads, "batch-get": reads, "transfer": reads,
-		"put": {"old version"}, "put-ttl": {"old version"}, "batch-put": {"old version"},
+		"put": writes, "put-ttl": {"old version"}, "batch-put": writes, "rmw,insert": writes,
 		"get,put": {"lost write"}, "batch-get,batch-put": {"lost write"}, "d": reads,
-		"get,put,delete": {"lost delete", "lost key"}, "get,put,put-all": {"lost transaction"},
+		"get,put,delete": {"lost delete"}, "get,put,put-all": {"lost transaction"},
 		"cas":  {"wrong value", "false conflict", "same version"},
 		"incr": {"lost increment", "wrong sum"},
 		"scan": listings, "list": listings, "scan:3": {"no limit"},
@@ -205,6 +210,62 @@ func TestMixOfAllKindsExpectsMissesAndConflicts(t *testing.T) {
 	require.Len(t, rows, int(kindCount))
 }
 
+// runOnLoadedKeys runs mix with one worker, after an earlier load has written these keys.
+func runOnLoadedKeys(t *testing.T, mix *Mix, keys uint64, size int) *Result {
+	t.Helper()
+	target := &faultyStore{Memory: NewMemory()}
+	loaded := Keys{Prefix: mix.Keys.Prefix, Count: keys}
+	_, err := Load(t.Context(), LoadConfig{Target: target.Memory, Keys: loaded, Sizes: FixedSize(size)})
+	require.NoError(t, err)
+	return runMix(t.Context(), t, Config{Target: target, Workload: mix, Pace: Pace{Workers: 1}, Operations: 200})
+}
+
+func TestListingWithoutALoadFailsOnlyIfItIsEmpty(t *testing.T) {
+	require.Empty(t, runOnLoadedKeys(t, mixOf(t, "list", 50, 32), 25, 32).Errors)
+	require.Empty(t, runOnLoadedKeys(t, mixOf(t, "prefix", 30, 32), 25, 32).Errors)
+	r := runOnLoadedKeys(t, mixOf(t, "page", 50, 32), 25, 32)
+	require.NoError(t, r.Err())
+	require.Equal(t, map[string]uint64{"not_found": r.Failed}, r.Errors)
+}
+
+func TestShortValuesOfEarlierRunsAreNotWrong(t *testing.T) {
+	for _, workload := range []string{"get", "prefix", "batch-get", "transfer"} {
+		r := runOnLoadedKeys(t, mixOf(t, workload, 25, 128), 25, 8)
+		require.Empty(t, r.Errors, workload)
+		require.Contains(t, strings.Join(r.Notes, "\n"), "with another size")
+	}
+}
+
+func TestMixWithDeletesAllowsThoseOfAnotherGenerator(t *testing.T) {
+	mix := mixOf(t, "get=99,list:5=99,batch-get:3=99,transfer=99,delete=1", 50, 32)
+	mix.MarkComplete()
+	r := runOnLoadedKeys(t, mix, 25, 32) // the other generator has deleted the rest
+	require.Empty(t, r.Errors)
+	require.Positive(t, r.Kinds["get"].Misses)
+}
+
+func TestListingVerifiesInsertedValues(t *testing.T) {
+	mix, target := mixOf(t, "list:100,insert", 1, 32), &faultyStore{Memory: NewMemory()}
+	target.set(mix.Keys.Append(nil, 1), []byte("wrong"))
+	r := runMix(t.Context(), t, Config{Target: target, Workload: mix, Pace: Pace{Workers: 1}, Operations: 100})
+	require.Positive(t, r.Errors["corrupt"])
+}
+
+func TestWrongAnswerInTheWarmUpFailsTheRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mix, memory := mixOf(t, "get", 1, 32), NewMemory()
+		key := mix.Keys.Append(nil, 0)
+		memory.set(key, []byte("wrong"))
+		repair := func(Observation) { memory.set(key, AppendValue(nil, key, 1, 32)) }
+		r := runMix(t.Context(), t, Config{
+			Target: memory, Workload: mix, Pace: Pace{Rate: 10, Workers: 1}, WarmUp: time.Second, Duration: time.Second,
+			Observe: repair,
+		})
+		require.Empty(t, r.Errors)
+		require.ErrorContains(t, r.Err(), "in the warm-up was wrong")
+	})
+}
+
 func TestTwoSwapsOfOneVersionAreNoticed(t *testing.T) {
 	var h keyHistory
 	h.prepareFor(OpCAS, 1)
@@ -221,6 +282,7 @@ func TestWrongAnswerOfAGatewayFailsTheRun(t *testing.T) {
 			`{"keys":[{` + key + `,"value":"wrong"}]}`, `{"keys":[{"key":"other"}]}`, `{"keys":[{` + key, `[]`,
 		},
 		"batch-get:1": {`{"line":1,"value":"wrong"}`, ``},
+		"batch-get:2": {`{"line":1,"code":"busy"} {"line":2,"value":"wrong"}`},
 		"batch-put:1": {``},
 		"transfer:1":  {`{"line":1,"value":"wrong"}`},
 		"put-all:1":   {``, `{"line":1,"code":"busy"}`},
@@ -231,7 +293,8 @@ func TestWrongAnswerOfAGatewayFailsTheRun(t *testing.T) {
 			}))
 			target, err := NewREST(RESTConfig{Addresses: []string{server.URL}})
 			require.NoError(t, err)
-			r := runMix(t.Context(), t, Config{Target: target, Workload: mixOf(t, workload, 1, 32), Operations: 1})
+			mix := mixOf(t, workload, uint64(workload[len(workload)-1]-'0'), 32) // all keys in each request
+			r := runMix(t.Context(), t, Config{Target: target, Workload: mix, Operations: 1})
 			require.NoError(t, target.Close())
 			server.Close()
 			require.Equal(t, map[string]uint64{"corrupt": 1}, r.Errors, "%s: %s", workload, answer)

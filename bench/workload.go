@@ -116,45 +116,35 @@ func (m *Mix) Kinds() (kinds []Kind) {
 	return kinds
 }
 
-// setOf returns the set that has key, and the number of the key. The set is nil for other keys.
-func (m *Mix) setOf(key []byte) (*KeySet, uint64) {
-	for _, s := range m.sets {
-		if number, ok := (KeyRange{Prefix: s.keys.Prefix}).parseKeyNumber(key); ok {
-			return s, number
-		}
-	}
-	return nil, 0
-}
-
-// MayBeAbsent reports whether key may have expired, or an operation may have deleted it.
-func (m *Mix) MayBeAbsent(key []byte) bool {
-	s, number := m.setOf(key)
-	return s != nil && (s.hasOpKind(OpPutTTL) || s.history.mayBeDeleted(number))
-}
-
-// Check implements Workload.
+// Check implements Workload. It accepts the harness's values of every size, because earlier runs may have left them.
 func (m *Mix) Check(key, value []byte) error {
-	var err error
-	if len(value) >= MinValueSize {
-		if _, err = CheckValue(key, value); err == nil {
+	if len(value) < MinValueSize {
+		if m.isValueWithoutChecksum(key, value) {
 			return nil
 		}
+		return kverr.Newf(kverr.Corrupt, "key %q: %d bytes that the workload does not write", key, len(value))
 	}
-	switch s, number := m.setOf(key); {
-	case s == nil:
-	case s.hasOpKind(OpIncr):
-		if _, wrong := strconv.ParseUint(string(value), 10, 63); wrong == nil {
-			return nil
+	_, err := CheckValue(key, value)
+	if err != nil && m.isValueWithoutChecksum(key, value) {
+		return nil
+	}
+	return err
+}
+
+// isValueWithoutChecksum reports whether value is a counter of m, or the short value that follows from key.
+func (m *Mix) isValueWithoutChecksum(key, value []byte) bool {
+	for _, s := range m.sets {
+		keys := KeyRange{Prefix: s.keys.Prefix, Empty: m.Sizes.Least() == 0}
+		switch number, ok := keys.parseKeyNumber(key); {
+		case !ok:
+		case s.hasOpKind(OpIncr): // those of a scenario begin at 0
+			_, err := strconv.ParseUint(string(value), 10, 63)
+			return err == nil
+		default:
+			return keys.hasBenchValue(storedKey{key: key, value: value, number: number})
 		}
-	case m.Sizes.Least() < MinValueSize && len(value) < MinValueSize:
-		if (KeyRange{Empty: m.Sizes.Least() == 0}).hasBenchValue(storedKey{key: key, value: value, number: number}) {
-			return nil
-		}
 	}
-	if err != nil {
-		return err
-	}
-	return kverr.Newf(kverr.Corrupt, "key %q: %d bytes that the workload does not write", key, len(value))
+	return false
 }
 
 // Source implements Workload. Each further run of m gets other operations, so that it does not read what the last one has cached.
@@ -202,9 +192,7 @@ func (s *mixSource) Next(op *Operation) {
 		s.fillListing(op, share.keys)
 	case kind.hasSeveralKeys():
 		s.fillKeys(op, share.keys)
-	case kind == OpDelete:
-		set.history.markDeleted(number)
-	case kind != OpGet && kind != OpIncr:
+	case kind != OpGet && kind != OpIncr && kind != OpDelete:
 		s.value = s.appendValue(s.value[:0], s.key, number)
 		op.Value, op.ifAbsent = s.value, s.insertInFlight && set.insertsIfAbsent
 	}

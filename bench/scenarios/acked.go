@@ -19,13 +19,21 @@ import (
 type ackedWrites struct {
 	mu       sync.Mutex
 	versions map[string]uint64
+	removed  map[string]bool // keys that may be absent, because a delete or a TTL was sent
 	writes   atomic.Uint64
 }
 
-func newAckedWrites() *ackedWrites { return &ackedWrites{versions: make(map[string]uint64)} }
+func newAckedWrites() *ackedWrites {
+	return &ackedWrites{versions: make(map[string]uint64), removed: make(map[string]bool)}
+}
 
 // observe records an acknowledged write. It serves as bench.Config.Observe.
 func (a *ackedWrites) observe(o bench.Observation) {
+	if o.Kind == bench.OpDelete || o.Kind == bench.OpPutTTL {
+		a.mu.Lock()
+		a.removed[string(o.Key)] = true
+		a.mu.Unlock()
+	}
 	if o.Err != nil || !o.Kind.Mutates() || o.Version == 0 {
 		return
 	}
@@ -45,9 +53,8 @@ const (
 )
 
 // audit reads every written key. A key counts as lost if it is missing, older than acknowledged, wrong or unreadable.
-// Keys that the mix deletes or lets expire may be missing.
 func (a *ackedWrites) audit(
-	ctx context.Context, target bench.Target, mix *bench.Mix,
+	ctx context.Context, target bench.Target, check func(key, value []byte) error,
 ) (lost uint64, findings []string, err error) {
 	reading, ctx := errgroup.WithContext(ctx)
 	reading.SetLimit(auditWorkers)
@@ -59,11 +66,11 @@ func (a *ackedWrites) audit(
 				return fmt.Errorf("the audit was cut short: %w", ctx.Err())
 			}
 			found := acked.ReadResult{Err: err, Absent: kverr.CodeOf(err) == kverr.NotFound, Version: read.Version}
-			if found.Absent && mix.MayBeAbsent([]byte(key)) {
+			if found.Absent && a.removed[key] {
 				return nil
 			}
 			if err == nil {
-				found.ValueErr = mix.Check([]byte(key), read.Value)
+				found.ValueErr = check([]byte(key), read.Value)
 			}
 			if _, what := acked.Classify(acked.Write{Outcome: acked.Acknowledged, Version: version}, found); what != "" {
 				mu.Lock()

@@ -120,7 +120,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	others.Wait()
 	r.OnText("reading back what was acknowledged")
 	r.sampledKeyLoad.Audit(ctx)
-	lost, findings, err := r.ackedWrites.audit(ctx, c.Target, r.mix)
+	lost, findings, err := r.ackedWrites.audit(ctx, c.Target, r.mix.Check)
 	if err != nil {
 		return nil, err
 	}

@@ -71,6 +71,10 @@ func checkMixCounts(t *testing.T, d *devRun) {
 			require.NoError(t, err)
 			byMethod[line[1]] += n
 		}
+		keys := regexp.MustCompile(`(?m)^kring_gateway_requests_total (\d+)$`).FindSubmatch(text)
+		require.NotNil(t, keys)
+		byMethod["keys"], err = strconv.ParseUint(string(keys[1]), 10, 64)
+		require.NoError(t, err)
 		return byMethod
 	}
 	const mix = "get,put,put-ttl,cas,rmw,insert,delete,list,scan,batch-get,batch-put,put-all"
@@ -92,4 +96,10 @@ func checkMixCounts(t *testing.T, d *devRun) {
 	require.Equal(t, sum("delete"), after["DELETE"]-before["DELETE"])
 	require.Equal(t, sum("batch-get batch-put put-all"), after["POST"]-before["POST"])
 	require.Less(t, sum("get cas rmw list scan"), after["GET"]-before["GET"], "the run also polls the cluster's state")
+
+	d.ok(t, "bench", "run", "--keys", "50", "--key-prefix", "mix", "--no-load", "--rate", "40", "--duration", "1s",
+		"--workload", "get,cas,delete,batch-get:2", "--timeout", "1m", "--max-lag", "1m", "--json", path)
+	r = bench.Result{}
+	readJSON(t, path, &r)
+	require.Equal(t, sum("get cas cas delete batch-get batch-get"), counts()["keys"]-after["keys"], "without the polls")
 }
