@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -35,10 +36,12 @@ func kring(args ...string) (code int, stdout, stderr string) {
 	return code, out.String(), errs.String()
 }
 
+var lastVersion atomic.Uint64
+
 // acceptAfterDelay takes time to answer. Otherwise, a closed loop would keep virtual time from passing.
 func acceptAfterDelay(w http.ResponseWriter, r *http.Request) {
 	<-time.After(10 * time.Millisecond)
-	w.Header().Set("ETag", `"1"`)
+	w.Header().Set("ETag", fmt.Sprintf(`"%d"`, lastVersion.Add(1)))
 	accept(w, r)
 }
 
