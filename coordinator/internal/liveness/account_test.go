@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	estimate "github.com/kringdb/kring/coordinator/internal/capacity"
 	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/coordinator/internal/preview"
 	"github.com/kringdb/kring/coordinator/state"
@@ -20,6 +21,7 @@ func (w *world) begin(t *testing.T, op *kringv1.Operation) {
 	cluster := &preview.Cluster{State: w.state.Clone(), UnixMillis: w.now.UnixMilli(), Input: plan.Input{
 		View: w.view, Out: w.out(), Rebalance: state.WithDefaults(nil), Bytes: func(id ring.PartitionID) uint64 { return uint64(w.sizes[id]) },
 	}}
+	cluster.Capacity = estimate.New(&estimate.Input{Table: w.state.Table})
 	cmd, _, err := cluster.Prepare(op, "")
 	require.NoError(t, err)
 	w.must(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_StartOperation{StartOperation: cmd}})
