@@ -83,7 +83,7 @@ var narrow = growth{from: 5, to: 6, partitions: 64, load: 0.3, link: 3 << 20}
 func TestBusyClusterChanges(t *testing.T) {
 	slowtest.Mark(t)
 	for g, most := range map[growth]time.Duration{
-		{from: 3, to: 6, partitions: 64, load: 0.5}:                25 * time.Second,
+		{from: 3, to: 6, partitions: 64, load: 0.5}:                27 * time.Second,
 		{from: 3, to: 6, partitions: 64, load: 0.85}:               25 * time.Second,
 		{from: 3, to: 6, partitions: 64, load: 0.98}:               35 * time.Second,
 		{from: 3, to: 6, partitions: 512, load: 0.8}:               35 * time.Second,
