@@ -16,14 +16,14 @@ var processID = rand.Uint64() | 1
 
 // workTotals counts a node's work since its start. The coordinators estimate from its growth how full the node is.
 type workTotals struct {
-	at                                             time.Time
-	requests, requestBytes, records, syncs, frames float64
-	cpuTime, diskTime                              time.Duration
+	at                                                          time.Time
+	requests, requestBytes, cacheMisses, records, syncs, frames float64
+	cpuTime, diskTime                                           time.Duration
 }
 
 func readWorkTotals(n *Node, stats *statsSample, now time.Time) workTotals {
 	t := workTotals{
-		at: now, records: float64(stats.Appended), syncs: float64(stats.Syncs),
+		at: now, records: float64(stats.Appended), syncs: float64(stats.Syncs), cacheMisses: float64(stats.CacheMisses),
 		frames:   counterValue(n.metrics.frames) + counterValue(n.metrics.peerFrames),
 		diskTime: n.diskReads.disk.Usage().DataTime,
 	}
@@ -44,6 +44,7 @@ func (t *workTotals) since(earlier *workTotals, cores *kringv1.CoreSet) *kringv1
 	return &kringv1.Work{
 		Requests:     rate(t.requests - earlier.requests),
 		RequestBytes: rate(t.requestBytes - earlier.requestBytes),
+		CacheMisses:  rate(t.cacheMisses - earlier.cacheMisses),
 		Records:      rate(t.records - earlier.records),
 		Syncs:        rate(t.syncs - earlier.syncs),
 		Frames:       rate(t.frames - earlier.frames),

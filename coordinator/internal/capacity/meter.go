@@ -10,6 +10,7 @@ import (
 // The CPU time of each kind of work, in reads of a small value.
 const (
 	recordCost = 2
+	missCost   = 10 // of the value cache
 	syncCost   = 45
 	frameCost  = 12
 	idleCost   = 300 // a second: timers and heartbeats
@@ -85,7 +86,7 @@ func sampleOf(delays *kringv1.Delays) sample {
 	}
 	return sample{
 		requests:     requests,
-		requestCost:  requests * size,
+		requestCost:  requests*size + missCost*amount(work.GetCacheMisses()),
 		recordCost:   recordCost * amount(work.GetRecords()) * size,
 		batchCost:    syncCost*amount(work.GetSyncs()) + frameCost*amount(work.GetFrames()) + idleCost,
 		usedCores:    amount(work.GetUsedCores()),

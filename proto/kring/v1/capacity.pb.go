@@ -33,6 +33,7 @@ type Work struct {
 	Process       uint64                 `protobuf:"fixed64,7,opt,name=process,proto3" json:"process,omitempty"`                               // the same for all nodes in one process
 	CoreSet       *CoreSet               `protobuf:"bytes,8,opt,name=core_set,json=coreSet,proto3" json:"core_set,omitempty"`                  // absent: the system does not report it
 	DiskTime      float32                `protobuf:"fixed32,9,opt,name=disk_time,json=diskTime,proto3" json:"disk_time,omitempty"`             // the part of the time in which the device had an operation other than a small write to the log
+	CacheMisses   float32                `protobuf:"fixed32,10,opt,name=cache_misses,json=cacheMisses,proto3" json:"cache_misses,omitempty"`   // reads of keys that were not in memory
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -126,6 +127,13 @@ func (x *Work) GetCoreSet() *CoreSet {
 func (x *Work) GetDiskTime() float32 {
 	if x != nil {
 		return x.DiskTime
+	}
+	return 0
+}
+
+func (x *Work) GetCacheMisses() float32 {
+	if x != nil {
+		return x.CacheMisses
 	}
 	return 0
 }
@@ -396,7 +404,7 @@ var File_kring_v1_capacity_proto protoreflect.FileDescriptor
 
 const file_kring_v1_capacity_proto_rawDesc = "" +
 	"\n" +
-	"\x17kring/v1/capacity.proto\x12\bkring.v1\"\x93\x02\n" +
+	"\x17kring/v1/capacity.proto\x12\bkring.v1\"\xb6\x02\n" +
 	"\x04Work\x12\x1a\n" +
 	"\brequests\x18\x01 \x01(\x02R\brequests\x12#\n" +
 	"\rrequest_bytes\x18\x02 \x01(\x02R\frequestBytes\x12\x18\n" +
@@ -407,7 +415,9 @@ const file_kring_v1_capacity_proto_rawDesc = "" +
 	"used_cores\x18\x06 \x01(\x02R\tusedCores\x12\x18\n" +
 	"\aprocess\x18\a \x01(\x06R\aprocess\x12,\n" +
 	"\bcore_set\x18\b \x01(\v2\x11.kring.v1.CoreSetR\acoreSet\x12\x1b\n" +
-	"\tdisk_time\x18\t \x01(\x02R\bdiskTime\"N\n" +
+	"\tdisk_time\x18\t \x01(\x02R\bdiskTime\x12!\n" +
+	"\fcache_misses\x18\n" +
+	" \x01(\x02R\vcacheMisses\"N\n" +
 	"\aCoreSet\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05cores\x18\x02 \x01(\rR\x05cores\x12\x1d\n" +
