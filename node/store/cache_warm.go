@@ -72,8 +72,8 @@ func (w *cacheWarmer) loop(ctx context.Context) error {
 func (w *cacheWarmer) warm(ctx context.Context, id ring.PartitionID, work *pacer.Worker) error {
 	cache, generation := w.store.cache.cache, w.store.generation(id)
 	capacity := int(cache.GetMaximum())
-	room := min(capacity-int(cache.WeightedSize()), capacity/minWarmPartitions)
-	if room <= 0 {
+	room := capacity / minWarmPartitions
+	if capacity-int(cache.WeightedSize()) < room { // the estimate below costs as much as many misses
 		return nil
 	}
 	from := appendPrefix(nil, keySpaceData, id, generation)
