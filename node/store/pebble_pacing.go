@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
 	"github.com/kringdb/kring/node/store/internal/tablerepair"
 )
 
@@ -39,7 +40,7 @@ type compactionPacing struct {
 	scheduler      *compactionScheduler
 	db             atomic.Pointer[pebble.DB] // nil until it is open
 	closing        atomic.Bool               // flushes and compactions must not pause
-	sublevels      atomic.Int32              // runs in Pebble's level 0, see refreshSublevels
+	sublevels      atomic.Int32              // most tables of level 0 that cover one key, see refreshSublevels
 	sublevelsStale atomic.Bool               // a flush, a compaction or an ingestion has ended since that count
 	flushCanWait   atomic.Bool               // a flush is in progress, and nothing waits for it
 	dirtyPercent   atomic.Int64              // how much of the next flush has been applied
@@ -55,10 +56,26 @@ func newCompactionPacing() compactionPacing {
 func (d *diskStore) Pacer() *pacer.Pacer { return d.pacing.pacer }
 
 // refreshSublevels renews sublevels. Pebble's events cannot do that, because they hold its lock.
+//
+// Pebble's own number of sublevels is too high while copies arrive. Each flush spans all partitions, so it lies above
+// the copies before it and below those after it, although no key is in two copies.
 func (p *compactionPacing) refreshSublevels() {
-	if db := p.db.Load(); db != nil && p.sublevelsStale.Swap(false) {
-		p.sublevels.Store(db.Metrics().Levels[0].Sublevels)
+	db := p.db.Load()
+	if db == nil || !p.sublevelsStale.Swap(false) {
+		return
 	}
+	levels, err := db.SSTables()
+	if err != nil { // Pebble lacks the file of a table, and its next read of that table stops the store
+		return
+	}
+	spans := make([]keyspan.Span, len(levels[0]))
+	for i := range spans {
+		t := &levels[0][i]
+		if spans[i] = spanOfTable(t); t.Largest.IsExclusiveSentinel() {
+			spans[i].To = t.Largest.UserKey
+		}
+	}
+	p.sublevels.Store(int32(keyspan.Depth(spans)))
 }
 
 // awaitCompactions delays a flush while level 0 has too many runs, so that writes stall once the memtables are full. Unlike Pebble's own

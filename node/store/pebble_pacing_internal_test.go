@@ -166,6 +166,24 @@ func TestPausesFollowTheBacklog(t *testing.T) {
 	require.NoError(t, db.Close())
 }
 
+// Tables that overlap in a chain, as flushes and arriving copies do, each get a sublevel of their own.
+func TestBacklogCountsOnlyTablesOverOneKey(t *testing.T) {
+	fs := heldCompactionsFS{vfs.NewMem(), make(chan struct{})}
+	o := Options{FS: fs, MemTableBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler)}
+	require.NoError(t, fs.MkdirAll("data", 0o700))
+	b, fail := new(newCompactionPacing()), func(err error) { t.Error(err) }
+	db, _, err := openPebbleDB(&manifest{fs: fs, dir: "data"}, o, b, &diskSpace{fs: fs}, fail)
+	require.NoError(t, err)
+	for key := range byte(stallSublevels + 3) {
+		require.NoError(t, firstError(db.Set([]byte{key}, nil, pebble.NoSync), db.Set([]byte{key + 1}, nil, pebble.NoSync)))
+		require.NoError(t, db.Flush())
+		require.Equal(t, pacer.CanWait, b.compactionBacklog())
+	}
+	require.GreaterOrEqual(t, db.Metrics().Levels[0].Sublevels, int32(stallSublevels))
+	close(fs.release)
+	require.NoError(t, db.Close())
+}
+
 func TestFlushesWaitForSlowCompactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := heldCompactionsFS{vfs.NewMem(), make(chan struct{})}

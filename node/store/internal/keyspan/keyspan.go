@@ -42,3 +42,21 @@ func Merge(spans []Span) (merged []Span) {
 	}
 	return merged
 }
+
+// Depth returns the most spans that have one key in common.
+func Depth(spans []Span) (depth int) {
+	starts, ends := make([][]byte, len(spans)), make([][]byte, len(spans))
+	for i, s := range spans {
+		starts[i], ends[i] = s.From, s.To
+	}
+	slices.SortFunc(starts, bytes.Compare)
+	slices.SortFunc(ends, bytes.Compare)
+	ended := 0
+	for i, start := range starts {
+		for ended < len(ends) && bytes.Compare(ends[ended], start) <= 0 {
+			ended++
+		}
+		depth = max(depth, i+1-ended)
+	}
+	return depth
+}
