@@ -116,8 +116,8 @@ type PlanOptions struct {
 	// Yielding lists members without a share. Each of their copies moves if a better node has room for it, and the partition
 	// keeps its number of zones.
 	Yielding []NodeID
-	// Growing lists members that are filled up to their whole share. If a join stopped at the lower bound, the old nodes
-	// would all stay at the upper one, and limit the cluster. With groups, the shares of the groups decide instead.
+	// Growing lists members that are filled up to their whole share. If a join stopped at the lower bound, the old
+	// nodes would all stay at the upper one, and limit the cluster. With groups, their shares decide instead.
 	Growing []NodeID
 	// Rooms has the disk space of members, and Bytes returns the size of a copy. A member without an entry has no limit.
 	Rooms map[NodeID]Room

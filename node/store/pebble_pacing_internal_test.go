@@ -175,7 +175,8 @@ func TestBacklogCountsOnlyTablesOverOneKey(t *testing.T) {
 	db, _, err := openPebbleDB(&manifest{fs: fs, dir: "data"}, o, b, &diskSpace{fs: fs}, fail)
 	require.NoError(t, err)
 	for key := range byte(stallSublevels + 3) {
-		require.NoError(t, firstError(db.Set([]byte{key}, nil, pebble.NoSync), db.Set([]byte{key + 1}, nil, pebble.NoSync)))
+		require.NoError(t, db.Set([]byte{key}, nil, pebble.NoSync))
+		require.NoError(t, db.Set([]byte{key + 1}, nil, pebble.NoSync))
 		require.NoError(t, db.Flush())
 		require.Equal(t, pacer.CanWait, b.compactionBacklog())
 	}

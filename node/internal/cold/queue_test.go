@@ -103,7 +103,7 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 				{3000, 20e6, ms, 60 * ms}, {2000, 200e6, 10 * ms, 30 * ms}, {4000, 500e6, ms / 10, 25 * ms},
 			} {
 				limits := volume.Limits{Operations: c.operations, Bytes: c.bytes, Latency: c.latency}
-				if c.latency > allowedLatency(previous, 0) { // the queue accepts such a latency in steps, one for each drain
+				if c.latency > allowedLatency(previous, 0) { // the queue accepts it in steps, one for each drain
 					r.load(limits, load.callers, load.bytes, load.writers)
 				}
 				previous = c.latency
@@ -123,7 +123,7 @@ func TestPausesOfTheProcessAreNoQueueInTheDevice(t *testing.T) {
 	for _, c := range []struct{ runsFor, period time.Duration }{{3 * ms, 20 * ms}, {15 * ms, 100 * ms}} {
 		synctest.Test(t, func(t *testing.T) {
 			r, pause := &rig{Disk: New(pacer.New()), runsFor: c.runsFor, period: c.period}, c.period-c.runsFor
-			r.SetLag(pause * pause / c.period / 2)
+			r.SetLag(time.Duration(float64(pause) * pause.Seconds() / c.period.Seconds() / 2))
 			s := r.load(volume.Limits{Operations: 3000, Bytes: 125e6, Latency: 2 * ms}, 64, 4096, 2)
 			assert.Greater(t, s.used, 0.75, c)
 
