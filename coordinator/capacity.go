@@ -1,9 +1,11 @@
 package coordinator
 
 import (
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/internal/capacity"
 	"github.com/kringdb/kring/coordinator/internal/weigh"
@@ -45,6 +47,33 @@ func newCapacityReport(t *ring.Table, model *capacity.Model) capacityReport {
 	r.summary, r.warnings = model.Summary(now)
 	for i := range t.Members {
 		r.nodes[string(t.Members[i].Node)] = model.Utilization(now, t.Members[i].Node, 0)
+	}
+	return r
+}
+
+// reportLifePerNode is how long a report is reused, for each node. The advice for 1,000 overloaded nodes takes 0.2 s,
+// and the leader's loop, each status and each scrape need a report.
+const reportLifePerNode = 5 * time.Millisecond
+
+// capacityCache holds the last report. The zero value is ready, and is safe for concurrent use.
+type capacityCache struct {
+	mu      sync.Mutex
+	report  capacityReport
+	expires time.Time
+}
+
+// get returns the last report, or that of a new model if it is too old. The caller may modify its warnings.
+func (c *capacityCache) get(t *ring.Table, now time.Time, newModel func() *capacity.Model) capacityReport {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !now.Before(c.expires) {
+		c.report = newCapacityReport(t, newModel())
+		c.expires = now.Add(time.Duration(len(t.Members)) * reportLifePerNode)
+	}
+	r := c.report
+	r.warnings = nil
+	for _, warning := range c.report.warnings {
+		r.warnings = append(r.warnings, proto.CloneOf(warning))
 	}
 	return r
 }

@@ -8,6 +8,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/coordinator/internal/capacity"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -56,4 +57,19 @@ func TestStatusAndMetricsShowOnlyKnownLoads(t *testing.T) {
 		}
 	}
 	require.Equal(t, map[string]float64{"busy cpu": 0.5, "busy disk": 0}, ratios)
+}
+
+func TestPollingALargeClusterReusesItsReport(t *testing.T) {
+	for nodes, want := range map[int]int{3: 100, 1000: 2} {
+		table := &ring.Table{Partitions: make([]ring.Partition, 1), Members: make([]ring.Member, nodes)}
+		var cache capacityCache
+		models, start := 0, time.Now()
+		for i := range 100 {
+			cache.get(table, start.Add(time.Duration(i)*100*time.Millisecond), func() *capacity.Model {
+				models++
+				return capacity.New(&capacity.Input{Table: table})
+			})
+		}
+		require.Equal(t, want, models, "%d nodes", nodes)
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/coordinator/internal/capacity"
 	"github.com/kringdb/kring/coordinator/internal/health"
 	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/state"
@@ -29,6 +30,8 @@ type concernTracker struct {
 	mu           sync.Mutex
 	journal      health.Journal
 	tableVersion delayedCounter
+
+	capacity capacityCache // has a lock of its own
 }
 
 func (c *concernTracker) reset() {
@@ -76,7 +79,9 @@ func (c *Coordinator) evaluateHealth(s *state.State, now time.Time) (v healthRep
 		in.Balance, in.BusiestKeys, in.LargestKeys = v.balance, sample.BusiestKeys, sample.LargestKeys
 	}
 	if s.Table.Formed() {
-		v.capacity = newCapacityReport(s.Table, c.heartbeats.capacityModel(s.Table, c.copySizes.lastSample(), now))
+		v.capacity = c.concerns.capacity.get(s.Table, now, func() *capacity.Model {
+			return c.heartbeats.capacityModel(s.Table, c.copySizes.lastSample(), now)
+		})
 	}
 	if c.started.Load() {
 		in.Coordinators, in.Clashes, in.Level = c.coordinatorReports(offset), duplicateIDsToProto(c.cfg.Gossip.Clashes()), c.levelStatus(s.Table, now)
