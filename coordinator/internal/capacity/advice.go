@@ -66,10 +66,13 @@ func (f *Forecast) highest(needsQueue bool) (peak *kringv1.Bottleneck) {
 	return peak
 }
 
+// UnknownNodes returns how many nodes run whose load is not known.
+func (m *Model) UnknownNodes() int { return len(m.reports) - len(m.nodes) }
+
 // Summary returns the figures of the status, and a warning if the cluster could not carry its load after the loss of
 // one node. now is the result of Now.
 func (m *Model) Summary(now *Forecast) (*kringv1.Capacity, []*kringv1.Concern) {
-	c := &kringv1.Capacity{UnknownNodes: uint32(len(m.reports) - len(m.nodes))}
+	c := &kringv1.Capacity{UnknownNodes: uint32(m.UnknownNodes())}
 	for i := range m.table.Members {
 		id := m.table.Members[i].Node
 		c.Busiest = higher(c.GetBusiest(), scarcest(id, m.Utilization(now, id, 0)))

@@ -37,6 +37,9 @@ func (c *Cluster) addCapacity(out *kringv1.OperationPlan, t *dryRun, now, then *
 	}
 	out.Notes = append(out.Notes, fmt.Sprintf("the busiest node would then need %s (now: %s)",
 		capacity.Describe(then.Highest()), capacity.Describe(now.Highest())))
+	if n := c.Capacity.UnknownNodes(); n > 0 {
+		out.Notes = append(out.Notes, fmt.Sprintf("the load of %s is not known", wording.Plural(n, "node")))
+	}
 	out.Verdict.Overload = c.overload(t, before, after)
 	if out.GetVerdict().GetOverload() != "" {
 		warn(out.GetVerdict().GetOverload())

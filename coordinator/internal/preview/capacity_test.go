@@ -23,7 +23,7 @@ func (w *world) capacityModel() *capacity.Model {
 			continue
 		}
 		r := capacity.Report{Load: &kringv1.Load{BytesOnDisk: 500 * mib, DiskFreeBytes: 1000 * mib}}
-		for n := 0; n < 10 && w.load > 0; n++ {
+		for n := 0; n < 10 && w.load > 0 && m.Node != w.unmeasured; n++ {
 			r.Meter = r.Meter.With(&kringv1.HeartbeatRequest{Delays: &kringv1.Delays{
 				Millicores: 1000, Work: &kringv1.Work{Requests: 1e5, UsedCores: w.load, Process: uint64(i + 1)},
 			}})
@@ -52,6 +52,14 @@ func TestUtilizationBeforeAndAfter(t *testing.T) {
 		require.InDelta(t, want, n.GetUtilizationAfter().GetCpuPercent(), 1, n.GetNodeId())
 		require.Equal(t, strings.HasPrefix(n.GetNodeId(), "new"), n.GetUtilizationBefore() == nil, n.GetNodeId())
 	}
+}
+
+func TestPreviewSaysThatALoadIsNotKnown(t *testing.T) {
+	w := newWorld(t, plain(4))
+	w.load = 0.3
+	require.NotContains(t, strings.Join(w.try(drain("n4")).GetNotes(), "\n"), "not known")
+	w.unmeasured = "n2"
+	require.Contains(t, w.try(drain("n4")).GetNotes(), "the load of 1 node is not known")
 }
 
 func TestOverloadIsRefused(t *testing.T) {

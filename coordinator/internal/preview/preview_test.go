@@ -24,9 +24,10 @@ const (
 // world is a formed cluster whose copies have 1 MiB each.
 type world struct {
 	*statetest.Scribe
-	t    *testing.T
-	view plan.View
-	load float32 // of each node; 0: not known
+	t          *testing.T
+	view       plan.View
+	load       float32     // of each node; 0: not known
+	unmeasured ring.NodeID // its load is not known either
 }
 
 // newWorld forms a cluster with a node for each zone. change may modify the nodes.
