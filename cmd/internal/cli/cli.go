@@ -4,11 +4,13 @@ package cli
 
 import (
 	"cmp"
+	"io"
 	"os"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -125,4 +127,21 @@ func IsTerminal(stream any) bool {
 	}
 	info, err := file.Stat()
 	return err == nil && info.Mode()&os.ModeCharDevice != 0 && file.Name() != os.DevNull
+}
+
+// TerminalWidth returns the width of the terminal w in characters. It returns 0 if w is no terminal, or one that cannot
+// move its cursor.
+func TerminalWidth(w io.Writer) int {
+	if !IsTerminal(w) || os.Getenv("TERM") == "dumb" || os.Getenv("TERM") == "" {
+		return 0
+	}
+	file, ok := w.(*os.File)
+	if !ok {
+		return 0
+	}
+	size, err := unix.IoctlGetWinsize(int(file.Fd()), unix.TIOCGWINSZ)
+	if err != nil || size.Col == 0 {
+		return 0
+	}
+	return int(size.Col)
 }

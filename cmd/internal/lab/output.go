@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/report"
@@ -52,7 +50,7 @@ func (f *runOutputFlags) open(cmd *cobra.Command, quiet bool) (*benchOutput, err
 	}
 	o.textOut = o.files.TextWriter()
 	o.printer = bench.NewPrinter(o.textOut)
-	if width := terminalWidth(o.textOut); width > 0 && !f.linePerSecond && !quiet {
+	if width := cli.TerminalWidth(o.textOut); width > 0 && !f.linePerSecond && !quiet {
 		o.liveDisplay = bench.NewLive(o.textOut, "kring bench", width)
 	}
 	return o, nil
@@ -133,21 +131,4 @@ func (o *benchOutput) close() error {
 		failures = append(failures, o.histograms.Err())
 	}
 	return errors.Join(append(failures, o.files.Close())...)
-}
-
-// terminalWidth returns the width of the terminal w in characters. It returns 0 if w is no terminal, or one that cannot
-// move its cursor.
-func terminalWidth(w io.Writer) int {
-	if !cli.IsTerminal(w) || os.Getenv("TERM") == "dumb" || os.Getenv("TERM") == "" {
-		return 0
-	}
-	file, ok := w.(*os.File)
-	if !ok {
-		return 0
-	}
-	size, err := unix.IoctlGetWinsize(int(file.Fd()), unix.TIOCGWINSZ)
-	if err != nil || size.Col == 0 {
-		return 0
-	}
-	return int(size.Col)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -39,6 +40,11 @@ func newMembers() *cobra.Command {
 }
 
 func printMembers(w io.Writer, m *api.Members) error {
+	return printMembersWithin(w, m, cli.TerminalWidth(w))
+}
+
+// printMembersWithin prints the members for a terminal of this width, or with 0 for a program.
+func printMembersWithin(w io.Writer, m *api.Members, width int) error {
 	var rows [][]string
 	grouped := slices.ContainsFunc(m.Nodes, func(n api.Node) bool { return n.Group > 0 })
 	// withGroup inserts a cell after that of the zone.
@@ -80,7 +86,7 @@ func printMembers(w io.Writer, m *api.Members) error {
 		}
 		add(g.Version, g.ID, "gateway", g.Address, state)
 	}
-	if err := output.WriteTable(w, header, rows); err != nil {
+	if err := writeMemberTables(w, header, rows, width); err != nil {
 		return err
 	}
 	var note string
@@ -93,6 +99,34 @@ func printMembers(w io.Writer, m *api.Members) error {
 	}
 	_, err := io.WriteString(w, note)
 	return err
+}
+
+// writeMemberTables prints one table. If that is wider than the terminal, the load of the nodes gets a second one.
+func writeMemberTables(w io.Writer, header []string, rows [][]string, width int) error {
+	var whole strings.Builder
+	if err := output.WriteTable(&whole, header, rows); err != nil {
+		return err
+	}
+	isTooWide := func(line string) bool { return utf8.RuneCountInString(line) > width }
+	if width == 0 || !slices.ContainsFunc(strings.Split(whole.String(), "\n"), isTooWide) {
+		_, err := io.WriteString(w, whole.String())
+		return err
+	}
+	from, to := slices.Index(header, "COPIES"), slices.Index(header, "VERSION")
+	var members, loads [][]string
+	for _, row := range rows {
+		members = append(members, slices.Concat(row[:from], row[to:]))
+		if row[from] != "" {
+			loads = append(loads, slices.Concat(row[:1], row[from:to]))
+		}
+	}
+	if err := output.WriteTable(w, slices.Concat(header[:from], header[to:]), members); err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintln(w); err != nil {
+		return err
+	}
+	return output.WriteTable(w, slices.Concat([]string{"NODE"}, header[from:to]), loads)
 }
 
 // unknown is the cell for a value that is not known.

@@ -38,3 +38,25 @@ func TestTablesShowWhatIsNotKnown(t *testing.T) {
 	require.NoError(t, printStatus(&b, &api.Cluster{Health: api.HealthUnknown, Nodes: api.Count{Total: 3, Up: 3}}))
 	require.Regexp(t, `nodes +not known\ngateways +not known`, b.String())
 }
+
+func TestMembersFitATerminal(t *testing.T) {
+	m := &api.Members{
+		CoordinatorsReachable: true,
+		Coordinators:          []api.Coordinator{{ID: "c1", Address: "10.0.0.1:7100", Leader: true, Alive: true}},
+		Nodes: []api.Node{{
+			Member: api.Member{Node: "n1", Address: "10.0.0.1:7200", Zone: "rack-1"}, Label: "up", Copies: 768,
+			Report:      &api.Report{Version: "0.14.0", Load: &api.Load{BytesOnDisk: 100 << 20}},
+			Utilization: &api.Utilization{CPUPercent: new(uint32(79))},
+		}},
+	}
+	for width, tables := range map[int]int{80: 2, 100: 2, 200: 1, 0: 1} {
+		var b strings.Builder
+		require.NoError(t, printMembersWithin(&b, m, width))
+		require.Len(t, strings.Split(b.String(), "\n\n"), tables, width)
+		require.Regexp(t, `n1 .*768 .*100.0 MiB +79%`, b.String())
+		require.Regexp(t, `n1 .*rack-1 .*0.14.0`, b.String())
+		if tables > 1 {
+			require.NotRegexp(t, `.{81}|c1 *\n`, b.String())
+		}
+	}
+}
