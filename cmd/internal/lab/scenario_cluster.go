@@ -134,11 +134,7 @@ func (c *scenarioCluster) AddNode() (string, error) {
 // Operate implements scenarios.Cluster.
 func (c *scenarioCluster) Operate(ctx context.Context, kind, node string) error {
 	request, key := api.OperationRequest{Kind: kind, Node: node}, "scenario-"+kind+"-"+node
-	_, err := c.rest.StartOperation(ctx, request, key)
-	// A scenario may be meant to measure an overload. Gateways of 0.13.0 reject force, so it is only the second try.
-	if p, ok := errors.AsType[*rest.Problem](err); ok && p.Code == "conflict" {
-		_, err = c.rest.ForceOperation(ctx, request, key)
-	}
+	_, err := c.rest.ForceOperation(ctx, request, key) // a scenario may be meant to measure an overload
 	return err
 }
 

@@ -44,7 +44,7 @@ func (h *hedgedRequest) next(ctx context.Context) (attemptResult, bool) {
 	}
 	for {
 		var late <-chan time.Time
-		if h.client.preference != nil && !h.request.isMutation() && len(h.untried) > 0 {
+		if h.client.preference != nil && !h.request.isMutation() && !h.request.isDryRun() && len(h.untried) > 0 {
 			late = time.After(min(hedgeDelay, timeLeft(ctx)/3+time.Millisecond))
 		}
 		select {

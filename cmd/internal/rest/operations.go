@@ -17,8 +17,13 @@ func (c *Client) StartOperation(ctx context.Context, r api.OperationRequest, key
 	return c.startOperation(ctx, r, key, nil)
 }
 
-// ForceOperation is StartOperation for a drain or a removal that may overload the remaining nodes.
+// ForceOperation is StartOperation for a drain or a removal that may overload the remaining nodes. It sends the option
+// only after a refusal, because gateways of 0.13.0 reject it.
 func (c *Client) ForceOperation(ctx context.Context, r api.OperationRequest, key string) (*api.Operation, error) {
+	op, err := c.StartOperation(ctx, r, key)
+	if p, ok := errors.AsType[*Problem](err); !ok || p.Code != "conflict" {
+		return op, err
+	}
 	return c.startOperation(ctx, r, key, url.Values{"force": {"true"}})
 }
 
@@ -49,9 +54,8 @@ func (c *Client) PreviewOperation(ctx context.Context, r api.OperationRequest) (
 	if err := ring.CheckZone(r.Zone); err != nil {
 		return nil, nil, exit.With(exit.Usage, err)
 	}
-	// A dry run changes nothing, so it may be sent twice. Do repeats a POST only if it has an idempotency key; any key
-	// works.
-	raw, err := sendJSON[json.RawMessage](ctx, c, http.MethodPost, api.OperationsPath, url.Values{"dry_run": {"true"}}, http.Header{idempotencyKeyHeader: {"dry run"}}, bodyOf(r))
+	query := url.Values{"dry_run": {"true"}}
+	raw, err := sendJSON[json.RawMessage](ctx, c, http.MethodPost, api.OperationsPath, query, http.Header{}, bodyOf(r))
 	if p := (*Problem)(nil); errors.As(err, &p) && len(p.Plan) > 0 {
 		raw = &p.Plan
 	} else if err != nil {

@@ -187,8 +187,11 @@ func (r *Request) unsafeToRepeat() bool {
 
 // isMutation reports whether the request may change something.
 func (r *Request) isMutation() bool {
-	return r.Method != http.MethodGet && r.Method != http.MethodHead && r.Path != api.WatchKeysPath
+	return r.Method != http.MethodGet && r.Method != http.MethodHead && r.Path != api.WatchKeysPath && !r.isDryRun()
 }
+
+// isDryRun reports whether the request asks for a plan. That changes nothing, but can keep the leader busy for seconds.
+func (r *Request) isDryRun() bool { return r.Query.Get("dry_run") == "true" }
 
 // Do sends r to the gateways in order until one serves it. If a gateway may have applied r, Do tries the next
 // one only if r may be sent twice. Do returns responses with status 2xx or 304, and the caller must close their
