@@ -134,6 +134,32 @@ func TestPageForcesAnOverloadOnlyOnRequest(t *testing.T) {
 	p.Until("window.sent === 'v1/operations?force=true'")
 }
 
+func TestPageStopsOnlyAtANewWarning(t *testing.T) {
+	slowtest.Mark(t)
+	h, p := start(t), browser.Open(t)
+	p.Navigate("http://" + h.address)
+	changeAnswers(p, `async (path, options, real) => {
+		if (options.method !== 'POST') return real(path, options)
+		if (!path.includes('dry_run')) return Response.json({ id: 1 })
+		return Response.json(window.plan)
+	}`)
+	for warnings, starts := range map[string]bool{
+		`['west would need 91% of its CPU']`: true,
+		`[]`:                                 true,
+		`['east would need 90% of its CPU', 'a failure of zone a would stop it']`: false,
+	} {
+		var started bool
+		p.Eval(`import('/dashboard/plan.js').then(({ newPlan, begin }) => {
+			const nodes = [{ node: 'east' }, { node: 'west' }]
+			const planWith = warnings => ({ copies: 9, nodes, verdict: { warnings } })
+			window.plan = planWith(`+warnings+`)
+			const form = newPlan('drain', { node: 'east', weight: 100 })
+			return begin({ ...form, plan: planWith(['east would need 90% of its CPU']) })
+		})`, &started)
+		require.Equal(t, starts, started, warnings)
+	}
+}
+
 func TestPageTellsWhyNothingMoves(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)

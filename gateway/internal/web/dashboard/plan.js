@@ -20,15 +20,13 @@ const RENEW = 5000 // ms between two dry runs while the members stay the same: l
 const MAX_WEIGHT = 10_000
 
 /**
- * @typedef {{cpu_percent?: number, disk_percent?: number, space_percent?: number}} Utilization
- * @typedef {Api['Plan'] & {overload?: string, utilization?: {node: string, before?: Utilization, after?: Utilization}[]}} Plan
  * @typedef {object} Form
  * @property {string} kind
  * @property {string} node
  * @property {string} weight   as typed
  * @property {string} key      see newKey
  * @property {boolean} force   the viewer accepts an overload
- * @property {Plan?} plan
+ * @property {Api['Plan']?} plan
  * @property {string} error    of the dry run
  * @property {string} asked    the basis of the newest dry run
  * @property {string} basis    that of plan and error
@@ -64,11 +62,15 @@ async function preview(form) {
   if (form.asked === basis) Object.assign(form, result, { basis, due: ended + Math.max(RENEW, 10 * (ended - began)) })
 }
 
-// surprises reports whether a plan differs from the one that the viewer has seen, by more than estimates do.
+// surprises reports whether a plan differs from the one that the viewer has seen, by more than estimates do, or by a new warning.
 /** @param {Api['Plan']} seen @param {Api['Plan']} plan */
 function surprises(seen, plan) {
-  const outline = p => JSON.stringify([p.nodes.map(n => n.node), p.verdict?.warnings.map(w => w.replace(/[\d.,]+/g, ''))])
-  return outline(seen) !== outline(plan) || Math.abs(plan.copies - seen.copies) > seen.copies / 10
+  const nodes = p => p.nodes.map(n => n.node), names = new Set(nodes(plan))
+  // Among equally busy nodes, each dry run may name another one, with other figures.
+  const gist = warning => warning.split(' ').filter(word => !names.has(word)).join(' ').replace(/[\d.,]+/g, '')
+  const known = new Set(seen.verdict?.warnings.map(gist))
+  return String(nodes(seen)) !== String(nodes(plan)) || Math.abs(plan.copies - seen.copies) > seen.copies / 10 ||
+    Boolean(plan.verdict?.warnings.some(warning => !known.has(gist(warning))))
 }
 
 // begin starts the operation if its preview still holds, and reports whether it has. The page learns of changes a second late.
@@ -80,7 +82,7 @@ export async function begin(form) {
     await preview(form)
     if (form.error || !form.plan || !seen) throw new Error('Nothing was started.')
     if (surprises(seen, form.plan)) throw new Error('Nothing was started: the cluster has changed. Check the new preview, and confirm again.')
-    await call('POST', `v1/operations${form.plan.overload && form.force ? '?force=true' : ''}`, body(form), { 'Idempotency-Key': form.key })
+    await call('POST', `v1/operations${form.force ? '?force=true' : ''}`, body(form), { 'Idempotency-Key': form.key })
   } catch (e) { form.failure = e.message }
   form.busy = false
   return !form.failure
@@ -89,7 +91,7 @@ export async function begin(form) {
 const resources = { cpu_percent: 'CPU', disk_percent: 'Disk time', space_percent: 'Space' }
 
 // utilizationTable shows how full each node is now and after the change.
-/** @param {Plan} plan */
+/** @param {Api['Plan']} plan */
 function utilizationTable({ utilization = [] }) {
   const cell = percent => h('td', { class: percent >= 100 && 'down' }, percent === undefined ? '?' : `${number(percent)}%`)
   return utilization.length > 0 && h('table', { key: 'utilization', class: 'utilization', 'aria-label': 'Load and space' },
@@ -98,7 +100,7 @@ function utilizationTable({ utilization = [] }) {
       Object.keys(resources).map(field => [cell(n.before?.[field]), cell(n.after?.[field])])))))
 }
 
-/** @param {Plan} plan */
+/** @param {Api['Plan']} plan */
 const figures = plan => [
   h('p', { key: 'lead', class: 'lead' }, plan.copies ? [h('b', {}, count(plan.copies, 'copy', 'copies')), ` will move, about ${bytes(plan.bytes)}`,
     (plan.duration_ms ?? 0) > 2000 && ` in roughly ${span(plan.duration_ms)}`, '.'] : plan.verdict?.finishes === false ? 'No copies can move.' : 'No copies will move.'),
