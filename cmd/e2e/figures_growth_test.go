@@ -143,9 +143,8 @@ func figureGrowth(t *testing.T) {
 			runs = append(runs, row.run(t, row.load))
 		}
 		out.Row(t, runs.cells(t, row.growth, row.load)...)
-		name := fmt.Sprintf("%v at %s: p99, relative to the higher of before and after", row.growth, loadText(row.load))
-		atMost(t, out.Sheet, name,
-			runs.median(t, func(r *grown) float64 { return r.During.P99 / max(r.Before.P99, r.After.P99) }), 1.5)
+		name := fmt.Sprintf("%v at %s: p99, relative to before", row.growth, loadText(row.load))
+		atMost(t, out.Sheet, name, runs.median(t, func(r *grown) float64 { return r.During.P99 / r.Before.P99 }), 1.5)
 		all = append(all, runs...)
 	}
 	all.reportFailures(t, out)
