@@ -56,26 +56,35 @@ func newCompactionPacing() compactionPacing {
 func (d *diskStore) Pacer() *pacer.Pacer { return d.pacing.pacer }
 
 // refreshSublevels renews sublevels. Pebble's events cannot do that, because they hold its lock.
+func (p *compactionPacing) refreshSublevels() {
+	if db := p.db.Load(); db != nil && p.sublevelsStale.Swap(false) {
+		p.sublevels.Store(level0Depth(db))
+	}
+}
+
+// level0Depth returns the most tables of level 0 that cover one key. Up to calmSublevels, it may return more.
 //
 // Pebble's own number of sublevels is too high while copies arrive. Each flush spans all partitions, so it lies above
 // the copies before it and below those after it, although no key is in two copies.
-func (p *compactionPacing) refreshSublevels() {
-	db := p.db.Load()
-	if db == nil || !p.sublevelsStale.Swap(false) {
-		return
+func level0Depth(db *pebble.DB) int32 {
+	// Pebble reports the end of a compaction before SSTables shows its result. Metrics waits for that.
+	sublevels := db.Metrics().Levels[0].Sublevels
+	if sublevels <= calmSublevels { // SSTables would copy the tables of all levels
+		return sublevels
 	}
 	levels, err := db.SSTables()
 	if err != nil { // Pebble lacks the file of a table, and its next read of that table stops the store
-		return
+		return sublevels
 	}
 	spans := make([]keyspan.Span, len(levels[0]))
 	for i := range spans {
 		t := &levels[0][i]
-		if spans[i] = spanOfTable(t); t.Largest.IsExclusiveSentinel() {
+		spans[i] = spanOfTable(t)
+		if t.Largest.IsExclusiveSentinel() {
 			spans[i].To = t.Largest.UserKey
 		}
 	}
-	p.sublevels.Store(int32(keyspan.Depth(spans)))
+	return int32(keyspan.Depth(spans))
 }
 
 // awaitCompactions delays a flush while level 0 has too many runs, so that writes stall once the memtables are full. Unlike Pebble's own

@@ -175,13 +175,39 @@ func TestBacklogCountsOnlyTablesOverOneKey(t *testing.T) {
 	db, _, err := openPebbleDB(&manifest{fs: fs, dir: "data"}, o, b, &diskSpace{fs: fs}, fail)
 	require.NoError(t, err)
 	for key := range byte(stallSublevels + 3) {
-		require.NoError(t, firstError(db.Set([]byte{key}, nil, pebble.NoSync), db.Set([]byte{key + 1}, nil, pebble.NoSync)))
+		require.NoError(t, db.Set([]byte{key}, nil, pebble.NoSync))
+		require.NoError(t, db.Set([]byte{key + 1}, nil, pebble.NoSync))
 		require.NoError(t, db.Flush())
 		require.Equal(t, pacer.CanWait, b.compactionBacklog())
 	}
 	require.GreaterOrEqual(t, db.Metrics().Levels[0].Sublevels, int32(stallSublevels))
 	close(fs.release)
 	require.NoError(t, db.Close())
+}
+
+// A backlog that is counted between Pebble's event and its new list of tables would stay until the next flush.
+func TestBacklogFallsWithTheEndOfACompaction(t *testing.T) {
+	b, counted := new(newCompactionPacing()), make(chan struct{})
+	ended := func(pebble.CompactionInfo) {
+		b.sublevelsStale.Store(true)
+		go func() { b.refreshSublevels(); close(counted) }()
+		select {
+		case <-counted:
+		case <-time.After(50 * time.Millisecond): // a correct count waits until this function has returned
+		}
+	}
+	db, err := pebble.Open("data", &pebble.Options{
+		FS: vfs.NewMem(), DisableAutomaticCompactions: true, EventListener: &pebble.EventListener{CompactionEnd: ended},
+	})
+	require.NoError(t, err)
+	b.db.Store(db)
+	for range noSpaceFatalSublevels {
+		require.NoError(t, firstError(db.Set([]byte("key"), nil, pebble.NoSync), db.Flush()))
+	}
+	require.NoError(t, db.Compact(t.Context(), []byte("a"), []byte("z"), false))
+	<-counted
+	require.NoError(t, db.Close())
+	require.Zero(t, b.sublevels.Load())
 }
 
 func TestFlushesWaitForSlowCompactions(t *testing.T) {
