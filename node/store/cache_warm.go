@@ -61,7 +61,8 @@ func (w *cacheWarmer) loop(ctx context.Context) error {
 				continue
 			}
 			err := w.store.handleReadError(w.warm(ctx, id, work))
-			if w.due[id].Store(false); err != nil && !isLocalDamage(err) { // a repair has been told of damage
+			w.due[id].Store(false)
+			if err != nil && !isLocalDamage(err) { // a repair has been told of damage
 				return err
 			}
 		}
