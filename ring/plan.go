@@ -149,8 +149,8 @@ type PlanOptions struct {
 //  3. Draining and yielding nodes move their copies to others.
 //  4. A machine or zone that holds more than its part of a partition moves one copy to another one.
 //  5. A node below floor(share·0.95) is filled up to that number, from the most loaded holders. The partitions that
-//     prefer the node come first. A growing node is filled up to floor(share). A node above ceil(share·1.05) is drained
-//     down to that number.
+//     prefer the node come first. A growing node is filled up to floor(share). A node above ceil(share·1.05) is
+//     drained down to that number.
 //  6. Only the in-sync replicas of the best Settings.PrimaryRank are primaries. A primary stays, or moves to the preferred
 //     owner within a slack of 1%.
 //  7. Heavy partitions are evened out by their weights: the copies of large ones, and the primaries of hot ones. Rules 5 and 6

@@ -173,7 +173,8 @@ func (p *placer) pickDonor(part *placedPartition, node int32, round int, primari
 	best := none
 	for _, h := range part.holders {
 		n := &p.nodes[h.node]
-		limits := [donorRounds]int{n.fillGoal(), n.copies.maxLoad, n.copies.targetLoad, int(n.copies.share), n.fillGoal()}
+		goal := n.fillGoal()
+		limits := [donorRounds]int{goal, n.copies.maxLoad, n.copies.targetLoad, int(n.copies.share), goal}
 		if h.node == part.primary && !primaries || n.copies.load <= limits[round] || part.isPinnedTo(h.node) || !p.movable(part, h) ||
 			!p.mayMoveForBalance(part, h.node, node) {
 			continue

@@ -61,7 +61,7 @@ func (n *placedNode) adjustCopyCount(part *placedPartition, change int) {
 	n.largeWeight += float64(change) * part.largeWeight
 }
 
-// fillGoal is the number of ordinary copies up to which n takes copies from other nodes, and down to which it gives them.
+// fillGoal is the number of ordinary copies up to which n takes copies, and down to which it gives them.
 func (n *placedNode) fillGoal() int {
 	if n.growing {
 		return int(n.copies.share)
