@@ -147,7 +147,8 @@ var knownDifferences = []difference{
 	},
 	{
 		section: unreleased, words: "Previews show the load", reason: "one more note",
-		now: `the busiest node would then need|the load of the nodes is not known`, change: `\.notes\[\d+\]: absent → `,
+		now:    `the busiest node would then need|the load of .* is not known`,
+		change: `\.notes\[\d+\]: absent → `,
 	},
 }
 

@@ -83,10 +83,12 @@ func (w *cacheWarmer) warm(ctx context.Context, id ring.PartitionID, work *pacer
 	if err != nil || size > uint64(room) {
 		return diskio.WrapPebbleError(err)
 	}
-	for read := 0; from != nil && room > 0 && ctx.Err() == nil && w.due[id].Load(); room -= read {
+	for from != nil && room > 0 && ctx.Err() == nil && w.due[id].Load() {
+		var read int
 		if from, read, err = w.warmBatch(id, generation, from, end); err != nil {
 			return fmt.Errorf("partition %d: %w", id, err)
 		}
+		room -= read
 		work.Pause(ctx)
 	}
 	return nil

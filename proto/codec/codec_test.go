@@ -62,6 +62,8 @@ func scalar(f protoreflect.FieldDescriptor) protoreflect.Value {
 		return protoreflect.ValueOfEnum(1)
 	case protoreflect.DoubleKind:
 		return protoreflect.ValueOfFloat64(1.5)
+	case protoreflect.FloatKind:
+		return protoreflect.ValueOfFloat32(1.5)
 	case protoreflect.Uint32Kind:
 		return protoreflect.ValueOfUint32(300)
 	case protoreflect.Int64Kind:
