@@ -26,7 +26,6 @@ const (
 	diskBoundReads, diskBoundSamples = 4, 16
 	// Reads and background work explain slower syncs if they wait for the device for so much of the time.
 	busyDiskQueuedPercent = 10
-	diskLagWindow         = 3 * time.Second // has about 20 samples of the process's lag
 )
 
 // errNotInMemory means that a read would have to wait for the disk.

@@ -100,7 +100,6 @@ func (n *Node) buildHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 	n.checker.Report(req)
 	n.delayReporter.addToHeartbeat(req, n.engine, n.moveBudget, n.table.Load(), &stats, next.at)
 	n.diskReads.addToHeartbeat(req)
-	n.diskReads.disk.SetLag(n.delayReporter.stallMeter.UsualLag(diskLagWindow, next.at))
 	next.work = last.work
 	if req.Delays != nil {
 		next.work = readWorkTotals(n, &stats, next.at)

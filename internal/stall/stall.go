@@ -5,7 +5,6 @@ import (
 	"context"
 	"math/rand/v2"
 	"runtime"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -87,22 +86,6 @@ func (m *Meter) MeanLag(window time.Duration, now time.Time) time.Duration {
 		return 0
 	}
 	return time.Duration(sum / weight)
-}
-
-// UsualLag returns the mean lateness in the window before now, with the two longest stalls cut to the third. So it
-// shows a CPU limit or a busy machine, but not a single pause.
-func (m *Meter) UsualLag(window time.Duration, now time.Time) time.Duration {
-	var lags []time.Duration
-	m.forEachLag(window, now, func(late time.Duration) { lags = append(lags, late) })
-	if len(lags) < 3 {
-		return 0
-	}
-	slices.Sort(lags)
-	var sum time.Duration
-	for _, late := range lags {
-		sum += min(late, lags[len(lags)-3])
-	}
-	return sum / time.Duration(len(lags))
 }
 
 // TotalStalls returns the sum of the stalls in the window before now that lasted for minLag or longer, and their

@@ -24,7 +24,6 @@ const (
 type depthController struct {
 	slots      atomic.Int64 // may be read without the lock
 	exactSlots float64
-	pause      time.Duration // see Disk.SetLag
 
 	baseLatency    [3]time.Duration // the usual time without a queue: of small reads, large reads and writes
 	lastDrainedAt  time.Time
@@ -92,15 +91,13 @@ func (d *depthController) observeLatency(now time.Time, o *operation, took time.
 	case o.uncontended && took < *alone:
 		*alone = (*alone + took) / 2
 	case o.uncontended: // one pause of the device or the process must not allow a long queue
-		*alone += (min(took, allowedLatency(*alone, 0)) - *alone) / samplesPerAdjustment
+		*alone += (min(took, allowedLatency(*alone)) - *alone) / samplesPerAdjustment
 	}
 	if o.uncontended {
 		d.markDrained(now)
 	}
-	allowed := allowedLatency(*alone, d.pause)
-	d.updateCeiling(now, o, allowed+now.Sub(o.startedAt)-took) // it has also waited for a processor
-	d.sampleCount, d.loadSum = d.sampleCount+1, d.loadSum+o.slotsInUseAtStart
-	d.latencyRatioSum += float64(took) / float64(allowed)
+	d.updateCeiling(now, o, allowedLatency(*alone)+now.Sub(o.startedAt)-took) // it has also waited for a processor
+	d.sampleCount, d.loadSum, d.latencyRatioSum = d.sampleCount+1, d.loadSum+o.slotsInUseAtStart, d.latencyRatioSum+float64(took)/float64(allowedLatency(*alone))
 	if d.sampleCount < samplesPerAdjustment {
 		return
 	}
@@ -114,6 +111,4 @@ func (d *depthController) observeLatency(now time.Time, o *operation, took time.
 	d.sampleCount, d.loadSum, d.latencyRatioSum = 0, 0, 0
 }
 
-func allowedLatency(alone, pause time.Duration) time.Duration {
-	return alone*3/2 + max(allowedQueueDelay, pause)
-}
+func allowedLatency(alone time.Duration) time.Duration { return alone*3/2 + allowedQueueDelay }

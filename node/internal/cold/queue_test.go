@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/stall"
 	"github.com/kringdb/kring/internal/testkit/volume"
 	"github.com/kringdb/kring/node/internal/pacer"
 )
@@ -23,15 +22,6 @@ import (
 type rig struct {
 	*Disk
 	volume volume.Volume
-	// The process runs only at the start of each period, as under a CPU quota.
-	runsFor, period time.Duration
-}
-
-// awaitProcessor returns when the process runs.
-func (r *rig) awaitProcessor() {
-	if r.period > 0 && time.Since(r.createdAt)%r.period >= r.runsFor {
-		<-time.After(r.period - time.Since(r.createdAt)%r.period)
-	}
 }
 
 // served is the outcome of a load.
@@ -52,11 +42,9 @@ func (r *rig) load(l volume.Limits, callers, bytes, writers int) (s served) {
 	repeat := func(like operation, pause time.Duration) {
 		for ; time.Since(measured) < seconds*time.Second; <-time.After(pause) {
 			o, asked := like, time.Now()
-			r.awaitProcessor()
 			r.queue.acquire(&o)
 			began := time.Now()
 			r.volume.Read(o.bytes)
-			r.awaitProcessor()
 			r.queue.release(&o, time.Since(began))
 			mu.Lock()
 			if began.After(measured) && time.Since(measured) < seconds*time.Second {
@@ -104,8 +92,7 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 				{3000, 20e6, ms, 60 * ms}, {2000, 200e6, 10 * ms, 30 * ms}, {4000, 500e6, ms / 10, 25 * ms},
 			} {
 				limits := volume.Limits{Operations: c.operations, Bytes: c.bytes, Latency: c.latency}
-				// The queue accepts a much higher latency in steps, one for each drain.
-				if c.latency > allowedLatency(previous, 0) {
+				if c.latency > allowedLatency(previous) { // the queue accepts such a latency in steps, one for each drain
 					r.load(limits, load.callers, load.bytes, load.writers)
 				}
 				previous = c.latency
@@ -116,56 +103,6 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 					assert.InDelta(t, 1./3, s.background, 0.05, name)
 				}
 			}
-		})
-	}
-}
-
-func TestPausesOfTheProcessAreNoQueueInTheDevice(t *testing.T) {
-	const ms = time.Millisecond
-	for _, c := range []struct{ runsFor, period time.Duration }{{3 * ms, 20 * ms}, {15 * ms, 100 * ms}} {
-		synctest.Test(t, func(t *testing.T) {
-			r := &rig{Disk: New(pacer.New()), runsFor: c.runsFor, period: c.period}
-			r.SetLag(lagOf(func(sample int) time.Duration { // timers are due at all times of the period
-				if at := c.period * time.Duration(sample*7%20) / 20; at >= c.runsFor {
-					return c.period - at
-				}
-				return 0
-			}))
-			s := r.load(volume.Limits{Operations: 3000, Bytes: 125e6, Latency: 2 * ms}, 64, 4096, 2)
-			assert.Greater(t, s.used, 0.75, c)
-
-			s = r.load(volume.Limits{Operations: 120, Bytes: 25e6, Latency: 2 * ms}, 64, 4096, 2)
-			assert.Less(t, s.sync, 60*ms+2*c.period, "a slow volume still gets a short queue")
-		})
-	}
-}
-
-// lagOf returns the lag of a process whose timers are so late for 3 s.
-func lagOf(late func(sample int) time.Duration) time.Duration {
-	const window, sleep = 3 * time.Second, 137 * time.Millisecond
-	var meter stall.Meter
-	start, passed := time.Now(), time.Duration(0)
-	meter.RecordWakeup(start, sleep)
-	for sample := 0; passed < window; sample++ {
-		passed += sleep + late(sample)
-		meter.RecordWakeup(start.Add(passed), sleep)
-	}
-	return meter.UsualLag(window, start.Add(passed))
-}
-
-func TestOnePauseOfTheProcessAllowsNoLongQueue(t *testing.T) {
-	const ms = time.Millisecond
-	for _, pause := range []time.Duration{200 * ms, time.Second, 5 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
-			r := &rig{Disk: New(pacer.New())}
-			r.SetLag(lagOf(func(sample int) time.Duration {
-				if sample == 5 {
-					return pause
-				}
-				return 0
-			}))
-			s := r.load(volume.Limits{Operations: 120, Bytes: 25e6, Latency: 2 * ms}, 64, 4096, 2)
-			assert.Less(t, s.sync, 60*ms, pause)
 		})
 	}
 }
