@@ -9,7 +9,7 @@ import (
 )
 
 // Change is a change of the cluster during a run, with what the run measured around it. Changes of one kind that
-// begin and end together, such as the joins of three nodes, are one change.
+// begin together, such as the joins of three nodes, are one change.
 type Change struct {
 	// Kind is "failover", "failure", "stop", "restart", "return", "sideline", or the kind of an operation as the REST
 	// API names it, such as "join" or "remove".
@@ -63,13 +63,13 @@ type clusterChange struct {
 	begin, end  time.Time // end is zero while it runs
 }
 
-// maxSimultaneousGap is how far apart the starts, and the ends, of simultaneous changes may be.
+// maxSimultaneousGap is how far apart the starts of simultaneous changes may be.
 const maxSimultaneousGap = 5 * time.Second
 
 // isSimultaneous reports whether a later change is a part of c. An overlap does not suffice: an operation that only
 // waits overlaps all later ones.
 func (c *clusterChange) isSimultaneous(later *clusterChange) bool {
-	together := later.begin.Sub(c.begin) <= maxSimultaneousGap && later.end.Sub(c.end).Abs() <= maxSimultaneousGap
+	together := later.begin.Sub(c.begin) <= maxSimultaneousGap
 	if c.kind == kindRestart { // the polls make those of a quick rolling restart overlap
 		together = together && later.end.Equal(c.end)
 	}

@@ -170,7 +170,7 @@ func TestRunSaysOnceThatItMayNotReadOperations(t *testing.T) {
 
 func TestOperationThatWaitsHidesNoLaterOne(t *testing.T) {
 	for _, waiting := range []scriptedOperation{
-		{"join", "n4", -30, 99}, {"join", "n4", 2.5, 99}, {"join", "n4", 2.5, 11},
+		{"join", "n4", -30, 99}, {"join", "n4", 2.5, 99}, {"join", "n4", -2, 11},
 	} {
 		r := (&scriptedCluster{script: []scriptedOperation{waiting, {"join", "n5", 4.4, 5.5}}}).run(t, 12)
 		require.Len(t, r.Changes, 2)
@@ -178,6 +178,13 @@ func TestOperationThatWaitsHidesNoLaterOne(t *testing.T) {
 		require.NotNil(t, r.Changes[1].Before)
 		require.NotNil(t, r.Changes[1].After)
 	}
+}
+
+func TestJoinsThatBeginTogetherLastUntilTheLastOneEnds(t *testing.T) {
+	r := (&scriptedCluster{script: []scriptedOperation{{"join", "n4", 2.5, 20.5}, {"join", "n5", 3, 6}}}).run(t, 24)
+	require.Len(t, r.Changes, 1)
+	require.Equal(t, "join of n4, n5, 18.0 s", r.Changes[0].String())
+	require.InEpsilon(t, 1_000, r.Changes[0].After.P99, 0.02)
 }
 
 func TestRunReportsTheChangesOfMembers(t *testing.T) {
