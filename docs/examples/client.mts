@@ -31,7 +31,9 @@ export class KringError extends Error {
 }
 
 async function send(gateway: number, path: string, headers: Fields, init: RequestInit): Promise<Response> {
-  const response = await fetch(gateways[gateway] + path, { ...init, headers: { Authorization: `Bearer ${KRING_TOKEN}`, ...headers } });
+  headers = { Authorization: `Bearer ${KRING_TOKEN}`, ...headers };
+  // A proxy's redirect is an error. fetch would turn a POST into a GET, whose success says nothing about the write.
+  const response = await fetch(gateways[gateway] + path, { ...init, headers, redirect: "manual" });
   if (response.ok) return response;
   const text = await response.text();
   const problem: Problem =

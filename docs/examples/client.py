@@ -16,12 +16,22 @@ from http.client import HTTPException, HTTPResponse
 from typing import Any
 from urllib.error import HTTPError
 from urllib.parse import quote, urlencode
-from urllib.request import Request, urlopen
+from urllib.request import HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
 GATEWAYS = [address.strip().rstrip("/") for address in os.environ["KRING_ADDR"].split(",")]
 AUTHORIZATION = {"Authorization": "Bearer " + os.environ["KRING_TOKEN"]}
 TLS = ssl.create_default_context(cafile=os.environ.get("KRING_CA"))
 current = 0  # the gateway that requests try first
+
+
+class NoRedirects(HTTPRedirectHandler):
+    """Makes a proxy's redirect an error. urllib would send the token to any host, and turn a POST into a GET."""
+
+    def redirect_request(self, *args: Any, **kwargs: Any) -> None:
+        return None
+
+
+OPENER = build_opener(HTTPSHandler(context=TLS), NoRedirects())
 
 
 class KringError(Exception):
@@ -37,13 +47,14 @@ class KringError(Exception):
 def send(gateway: int, method: str, path: str, body: bytes | None, headers: dict[str, str], timeout: float) -> HTTPResponse:
     request = Request(GATEWAYS[gateway] + path, body, AUTHORIZATION | headers, method=method)
     try:
-        return urlopen(request, timeout=timeout, context=TLS)
+        return OPENER.open(request, timeout=timeout)
     except HTTPError as response:
         with response:
             problem: dict[str, Any] = {"detail": str(response), "retryable": response.code >= 500}
             if method != "HEAD" and response.headers.get_content_type() == "application/problem+json":
                 problem = json.load(response)
-            raise KringError(problem, float(response.headers.get("Retry-After", 0))) from None
+            retry_after = response.headers.get("Retry-After", "")  # a proxy may send a date
+            raise KringError(problem, int(retry_after) if retry_after.isdecimal() else 0) from None
 
 
 def fail_over(gateway: int, error: Exception) -> None:
