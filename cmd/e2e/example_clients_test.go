@@ -96,6 +96,7 @@ func (h *hosts) checkExampleClients(onWorkstation func(script string) string) {
 		require.Error(t, err)
 		require.Equal(t, 1, strings.Count(string(out), "the token shop may not"), "a final error:\n%s", out)
 	}
+	h.checkRedirects(clients)
 	h.checkLossOfGateway(clients, gateway, onWorkstation)
 }
 
@@ -124,6 +125,25 @@ func (h *hosts) startLossyProxy(gateway string) (address string, lost *atomic.In
 	own := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	require.NoError(t, os.WriteFile(filepath.Join(h.dir, "trusted.pem"), slices.Concat(ca, own), 0o600))
 	return server.URL, lost
+}
+
+// checkRedirects expects that a redirect is a final error. A client that followed it could send its token elsewhere, or
+// take the response to a GET for that of its write. The server has the certificate of the lossy proxy.
+func (h *hosts) checkRedirects(clients []exampleClient) {
+	for _, status := range []int{http.StatusFound, http.StatusTemporaryRedirect} {
+		for _, c := range clients {
+			var requests atomic.Int32
+			server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if requests.Add(1) == 1 {
+					http.Redirect(w, r, "/elsewhere", status)
+				}
+			}))
+			out, err := c.command(server.URL, "incr", "shop/visits").CombinedOutput()
+			server.Close()
+			require.Error(h.t, err, "%s", out)
+			require.EqualValues(h.t, 1, requests.Load(), "%s after %d:\n%s", c.source, status, out)
+		}
+	}
 }
 
 // checkLossOfGateway kills the clients' first gateway. Keys change before their watches can reconnect, so only a watch
