@@ -74,7 +74,9 @@ func (d *dashboard) film(path string) {
 		d.Click(name)
 		d.Eval(`scrollTo(0, 0), document.querySelectorAll('tbody tr').forEach(row => row.dispatchEvent(new PointerEvent('pointerleave')))`, nil)
 	}
-	d.Eval(`new Promise(go => setTimeout(go, 15000))`, nil) // the chart gets a steady line
+	for range 13 { // the chart covers three minutes, and should not begin with the loading of the sample data
+		d.Eval(`new Promise(go => setTimeout(go, 15000))`, nil)
+	}
 	film.Frame(150)
 	click("Add a node")
 	frames(1, "n4 has its share")
