@@ -28,8 +28,6 @@ func (r *Compare) heading() string {
 func (r *Compare) tables() []table.Table {
 	systems := table.Table{Header: []string{"system", "what", "copies", "with the write, and synced, when it is acknowledged", "sync", "reads", "client"}}
 	figures := table.Table{Header: []string{"system", "step", "operations/s", "p50 ms", "p99 ms", "servers' CPU s a million", "write amplification, all rounds"}}
-	var loads []string
-	loadKnown := false
 	for _, m := range r.Systems {
 		g := m.Guarantee
 		systems.Rows = append(systems.Rows, []string{
@@ -51,14 +49,6 @@ func (r *Compare) tables() []table.Table {
 				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.CPU }).Text(0),
 				writeAmplificationText(s.Figures),
 			})
-			load := spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.LoadAverage })
-			loads, loadKnown = append(loads, load.Text(1)), loadKnown || load.Highest > 0
-		}
-	}
-	if loadKnown {
-		figures.Header = append(figures.Header, "load average")
-		for i := range figures.Rows {
-			figures.Rows[i] = append(figures.Rows[i], loads[i])
 		}
 	}
 	ratios := table.Table{Header: []string{"", "of", "against", "figure", "ratio", "goal", "met"}}

@@ -100,7 +100,7 @@ func (v *volumeRun) measure(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("read: %w", err)
 	}
-	f.Get, f.GetLoadAverage = speedOf(read), bench.LoadAverage()
+	f.Get = speedOf(read)
 	v.report.Machine, v.report.Versions = read.Machine, read.Versions
 	if f.RestartSeconds, err = v.restart(ctx); err != nil {
 		return fmt.Errorf("restart: %w", err)
@@ -126,7 +126,7 @@ func (v *volumeRun) writeAllKeys(ctx context.Context, step string, stride uint64
 		if err != nil {
 			return err
 		}
-		w.PerSecond, w.LoadAverage = float64(loaded.Keys)/loaded.Elapsed.Seconds(), bench.LoadAverage()
+		w.PerSecond = float64(loaded.Keys) / loaded.Elapsed.Seconds()
 		w.Space, err = v.awaitSpaceReclaimed(ctx, v.figures.Bytes)
 		return err
 	})

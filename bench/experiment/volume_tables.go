@@ -33,7 +33,6 @@ type VolumeFigures struct {
 	Bytes          int64   `json:"bytes"`
 	Load           Writes  `json:"load"`
 	Get            Speed   `json:"get"`
-	GetLoadAverage float64 `json:"get_load_average"`
 	RestartSeconds float64 `json:"restart_seconds"`
 	Overwrite      Writes  `json:"overwrite"`
 	Deleted        Space   `json:"space_after_deleting"`
@@ -41,12 +40,11 @@ type VolumeFigures struct {
 
 // Writes holds the node's figures for writing every key once.
 type Writes struct {
-	PerSecond   float64 `json:"values_per_second"`
-	Disk        float64 `json:"disk_bytes_per_byte"` // 0: not known
-	CPU         float64 `json:"cpu_seconds_per_gigabyte"`
-	Memory      uint64  `json:"peak_memory_bytes"`
-	LoadAverage float64 `json:"load_average"`
-	Space       Space   `json:"space"`
+	PerSecond float64 `json:"values_per_second"`
+	Disk      float64 `json:"disk_bytes_per_byte"` // 0: not known
+	CPU       float64 `json:"cpu_seconds_per_gigabyte"`
+	Memory    uint64  `json:"peak_memory_bytes"`
+	Space     Space   `json:"space"`
 }
 
 // Space is what a node takes on its disk, some seconds after the last write.
@@ -81,9 +79,6 @@ var volumeRows = []struct {
 	{"90% deleted: data a live byte", 2, func(f *VolumeFigures) float64 { return f.Deleted.Data }, false, 0, 1.5},
 	{"90% deleted: seconds until then", 0, func(f *VolumeFigures) float64 { return f.Deleted.Seconds }, false, 0, 600},
 	{"log, MiB", 0, func(f *VolumeFigures) float64 { return float64(f.Deleted.LogBytes >> 20) }, false, 0, 0},
-	{"load average after the load", 1, func(f *VolumeFigures) float64 { return f.Load.LoadAverage }, false, 0, 0},
-	{"load average after the reads", 1, func(f *VolumeFigures) float64 { return f.GetLoadAverage }, false, 0, 0},
-	{"load average after the overwrite", 1, func(f *VolumeFigures) float64 { return f.Overwrite.LoadAverage }, false, 0, 0},
 }
 
 func (v *Volume) tables() []table.Table {

@@ -37,7 +37,7 @@ func figureBackupLive(t *testing.T) {
 		p := tr.next()
 		failed, _ := tr.failures(p, tr.load.Counts())
 		out.column(name, measured("time", "%v", rounded(p.ended.Sub(p.began))), measured("p50", "%v", rounded10(p.quantile(50))),
-			measured("p99", "%v", rounded10(p.quantile(99))), measured("failed", "%d", failed), measured("load average", "%s", loadAverage()))
+			measured("p99", "%v", rounded10(p.quantile(99))), measured("failed", "%d", failed))
 		p99s[name] = append(p99s[name], p.quantile(99).Seconds())
 		return p.ended.Sub(p.began)
 	}

@@ -45,7 +45,7 @@ func figureBackupPeers(t *testing.T) {
 				size := s.save(t, path)
 				out.column(fmt.Sprintf("%s, round %d", s.name, round+1),
 					measured("backup", "%.2fs", time.Since(began).Seconds()), measured("size", "%s", output.Size(uint64(size))),
-					measured("restore", "%.2fs", s.restore(t, path).Seconds()), measured("load average", "%s", loadAverage()))
+					measured("restore", "%.2fs", s.restore(t, path).Seconds()))
 			})
 		}
 	}

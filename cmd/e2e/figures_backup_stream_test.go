@@ -49,7 +49,7 @@ func figureBackupStream(t *testing.T) {
 		p99s[name] = append(p99s[name], steady.Latency.P99)
 		out.column(name, measured("p50", "%.2fms", steady.Latency.P50/1000), measured("p99", "%.2fms", steady.Latency.P99/1000),
 			measured("age of the newest saved moment, p99", "%s", <-age),
-			measured("writes a second", "%.0f", run(bench.Pace{Workers: callers}, length/2).Throughput), measured("load average", "%s", loadAverage()))
+			measured("writes a second", "%.0f", run(bench.Pace{Workers: callers}, length/2).Throughput))
 	}
 	run(bench.Pace{Workers: callers}, length/2)
 	for range setting(t, "KRING_FIGURES_TIMES", 3, strconv.Atoi) {

@@ -96,7 +96,6 @@ func measureStandby(t *testing.T, length time.Duration, worst *standbyGoals) []m
 		measured("writes a second for the lag", "%.0f", reached),
 		measured("lag, p50", "%s", rounded(lags[len(lags)/2])), measured("lag, p99", "%s", rounded(p99)),
 		measured("promotion", "%s", rounded(promotion)), measured("planned switch", "%s", rounded(plannedSwitch)),
-		measured("load average", "%s", loadAverage()),
 	}
 }
 

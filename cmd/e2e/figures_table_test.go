@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -18,18 +17,7 @@ type figures struct {
 	rows        [][]string
 }
 
-func newFigures(name, title string) *figures {
-	return &figures{name: name, title: title, conditions: []string{"load average at the beginning: " + loadAverage()}}
-}
-
-// loadAverage returns the load average of the machine, or "unknown" if the system does not report it.
-func loadAverage() string {
-	text, err := os.ReadFile("/proc/loadavg")
-	if fields := strings.Fields(string(text)); err == nil && len(fields) > 0 {
-		return fields[0]
-	}
-	return "unknown"
-}
+func newFigures(name, title string) *figures { return &figures{name: name, title: title} }
 
 // column adds the figures of one step. Every step has the same measures in the same order.
 func (f *figures) column(name string, measures ...measure) {
