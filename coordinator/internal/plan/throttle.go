@@ -42,6 +42,7 @@ const (
 	maxBaselineFactor, minBaselineRequests = 2, 50
 
 	// A missing copy is a risk, so re-replications have a higher threshold, by this factor, and a higher first share.
+	// Their cuts only halve the share.
 	rereplicationTolerance, rereplicationInitialShare = 2, 1.0 / 4
 )
 
@@ -125,7 +126,10 @@ func (t *throttle) update(l throttleInput) {
 	case floored && (slow || t.rateShare < throttleBusyMinShare):
 		t.rateShare, t.congested = min(max(t.rateShare/2, throttleBusyMinShare), t.rateShare*2), t.congested || slow
 	case slow:
-		used := min(cmp.Or(l.usedShare, 1), t.rateShare)
+		used := t.rateShare
+		if l.urgency == urgencyNormal {
+			used = min(cmp.Or(l.usedShare, 1), used)
+		}
 		t.rateShare, t.congested = max(used/2, t.rateShare/throttleMaxCut, throttleMinShare), true
 	case t.congested:
 		t.rateShare = min(max(t.rateShare*throttleSlowGrowth, min(t.rateShare*2, t.recoveryShare)), 1)

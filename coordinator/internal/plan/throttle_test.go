@@ -26,6 +26,7 @@ type plant struct {
 	p99       func(moved float64) float64 // milliseconds, for the share of the rate in use
 	moving    bool
 	usedShare float64 // what the senders report
+	urgency   urgency
 	all       *hdr.Histogram
 }
 
@@ -53,7 +54,7 @@ func (p *plant) run(d time.Duration) (shares []float64) {
 			continue
 		}
 		p.throttle.update(throttleInput{
-			now: p.now, settings: p.settings, moving: p.moving, usedShare: p.usedShare,
+			now: p.now, settings: p.settings, moving: p.moving, usedShare: p.usedShare, urgency: p.urgency,
 			recentLatency:    p.window.summarize(time.Time{}, p.now, 0),
 			latencySinceStep: p.window.summarize(p.throttle.stepEffectiveAt(), p.now, p.throttle.threshold),
 		})
@@ -360,18 +361,20 @@ func TestFirstCutSlowsMovesBelowTheirLimit(t *testing.T) {
 	for _, c := range []struct {
 		baseline, p99 time.Duration
 		used, want    float64
+		urgency       urgency
 	}{
 		{baseline: 10 * ms, p99: 40 * ms, used: 0.25, want: 0.125},
 		{baseline: 10 * ms, p99: 40 * ms, used: 0, want: 0.5},
 		{baseline: 10 * ms, p99: 40 * ms, used: 3, want: 0.5},
 		{baseline: 10 * ms, p99: 40 * ms, used: 1e-6, want: 1. / throttleMaxCut},
 		{baseline: 10 * ms, p99: 20 * ms, used: 0.25, want: 1},
+		{baseline: 10 * ms, p99: 80 * ms, used: 0.25, urgency: urgencyRereplication, want: 0.5},
 		{baseline: 600 * ms, p99: 1200 * ms, used: 0.25, want: 0.125},
 		{baseline: 600 * ms, p99: 700 * ms, used: 0.25, want: 1},
 	} {
 		p := newPlant(20_000, func(float64) float64 { return float64(c.baseline / ms) })
 		p.run(time.Minute)
-		p.moving = true
+		p.moving, p.urgency = true, c.urgency
 		p.run(10 * time.Second)
 		require.InDelta(t, 1, p.throttle.rateShare, 0)
 		p.p99, p.usedShare = func(float64) float64 { return float64(c.p99 / ms) }, c.used
