@@ -78,6 +78,14 @@ func rehearse(t *testing.T, o *operated, dir string) {
 	require.Contains(t, string(out), "keys written: 10000")
 	require.Empty(t, o.ok(t, "ls", "old/"))
 
+	o.ok(t, "put", "users/0", "added")
+	changed := exec.CommandContext(t.Context(), "bash", "-c", cmd.Args[2])
+	changed.Env = cmd.Env
+	out, err = changed.CombinedOutput()
+	require.NoError(t, err, "%.2000s", out)
+	require.Equal(t, 1, strings.Count(string(out), `{"key":`), "only the new key differs: %.2000s", out)
+	o.ok(t, "del", "users/0")
+
 	// In a terminal, the lines after a refused restore run too.
 	o.ok(t, "put", "old/users/own", "1")
 	pasted := exec.CommandContext(t.Context(), "bash", "-c", cmd.Args[2]+"\ntrue")
