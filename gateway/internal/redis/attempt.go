@@ -93,6 +93,11 @@ func (s *Server) runAttempt(limit *timeLimit, tasks []*task, hints *retryHints) 
 	if at.memory == nil || at.hasManyTasks {
 		at.memory = &core.MemoryCharge{Memory: s.AnswerMemory, Caller: tasks[0].caller}
 	}
+	for _, t := range tasks {
+		if len(t.steps) > 0 {
+			t.answer = resp.Value{} // that of an earlier try holds values for which nothing is charged
+		}
+	}
 	at.baseMemoryBytes = at.memory.Used()
 	if err := at.awaitMemory(hints.neededMemory - at.baseMemoryBytes); err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/internal/testkit/virtual"
@@ -226,6 +227,20 @@ func TestScriptsShareMemory(t *testing.T) {
 	for _, p := range flood {
 		p.requireNext(":800000")
 	}
+}
+
+// A try can find memory for its values, but not for its answer. That answer must be gone when the next try waits.
+func TestTaskWaitsForMemoryWithoutItsEarlierAnswer(t *testing.T) {
+	d := open(t, newMemory())
+	waiting := &task{
+		steps: make([]step, 1), answer: resp.Array(resp.Int(1)),
+		memory: &core.MemoryCharge{Memory: d.ReadAheadMemory}, // so the try ends where it would wait
+	}
+	limit := d.newTimeLimit([]*task{waiting}, time.Now().Add(time.Minute))
+	defer limit.release()
+	err := d.runAttempt(limit, []*task{waiting}, &retryHints{neededMemory: 1 << 20})
+	require.ErrorIs(t, err, errNoReadAheadMemory)
+	require.Zero(t, waiting.answer)
 }
 
 // TestAnswersBeyondTheBudget has commands that run together, and whose answers need several times the memory.
