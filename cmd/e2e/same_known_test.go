@@ -51,6 +51,10 @@ var knownDifferences = []difference{
 		change: `\.(coordinators|nodes|gateways)\[\d+\](\.report)?\.version: absent → `,
 	},
 	{
+		section: unreleased, words: "or `?force=true` over REST", reason: "the release refused the new parameter",
+		request: `^POST /v1/operations`, was: `^answer: 400 [^\n]*unknown query parameter \\"force\\"`,
+	},
+	{
 		section: "0.13.0", words: "The error line of every stream has `retryable`",
 		reason: "programs took a missing field for false",
 		change: `\.retryable: absent → false`,
