@@ -204,7 +204,8 @@ func (o *observer) checkEvent(s *server, client *rest.Client) {
 	o.mourned[s] = died
 	last := "none"
 	for _, e := range events.Events {
-		if e.Node == s.id && (e.Type == "node_up" || e.Type == "node_down") {
+		shared := e.Node == "" && e.Type == "node_down" // many nodes that fail together have one event
+		if shared || e.Node == s.id && (e.Type == "node_up" || e.Type == "node_down") {
 			last = e.Type
 		}
 	}
