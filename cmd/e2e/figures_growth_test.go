@@ -51,6 +51,7 @@ func (g growth) String() string {
 type grown struct {
 	bench.Change
 	seconds []bench.Second
+	alarms  int // failovers, sidelinings and other changes that the operator has not asked for
 }
 
 // level returns the rate at the end of the run.
@@ -87,9 +88,14 @@ func (runs growthRuns) failed() (failed uint64) {
 	return failed
 }
 
-// reportFailures adds the goal that no request fails.
+// reportFailures adds the goals that no request and no node fails.
 func (runs growthRuns) reportFailures(t *testing.T, out sheet.Table) {
 	sheet.Goal(t, out.Sheet, "failed requests", fmt.Sprint(runs.failed()), "0", runs.failed() == 0)
+	alarms := 0
+	for _, r := range runs {
+		alarms += r.alarms
+	}
+	sheet.Goal(t, out.Sheet, "false alarms about nodes", fmt.Sprint(alarms), "0", alarms == 0)
 }
 
 var growthColumns = []string{
@@ -126,18 +132,26 @@ func newGrowthSheet(t *testing.T, name string) (out sheet.Table, times int) {
 	return out, times
 }
 
-// figureGrowth changes clusters at a part of their capacity, and above it.
+// loadedGrowth is a growth at a part of the smaller cluster's capacity.
+type loadedGrowth struct {
+	growth
+	load float64
+}
+
 func figureGrowth(t *testing.T) {
-	out, times := newGrowthSheet(t, "rebalance")
+	measureGrowths(t, "rebalance",
+		loadedGrowth{growth{from: 3, to: 6, partitions: largeCopies}, 0.8}, loadedGrowth{growth{from: 6, to: 3}, 0.8})
+}
+
+// figureOverloadedGrowth has no page, because its runs take from one to seven minutes on the same machine.
+func figureOverloadedGrowth(t *testing.T) {
+	measureGrowths(t, "overloaded-growth", loadedGrowth{growth{from: 3, to: 6}, 1.3})
+}
+
+func measureGrowths(t *testing.T, sheetName string, rows ...loadedGrowth) {
+	out, times := newGrowthSheet(t, sheetName)
 	var all growthRuns
-	for _, row := range []struct {
-		growth
-		load float64
-	}{
-		{growth{from: 3, to: 6}, 1.3},
-		{growth{from: 3, to: 6, partitions: largeCopies}, 0.8},
-		{growth{from: 6, to: 3}, 0.8},
-	} {
+	for _, row := range rows {
 		var runs growthRuns
 		for range times {
 			runs = append(runs, row.run(t, row.load))
@@ -307,8 +321,11 @@ func offerLoad(t *testing.T, o *operated, callers int, part float64) (stop func(
 		require.NoError(t, cmd.Process.Signal(os.Interrupt))
 		out, err := wait()
 		require.NoError(t, json.Unmarshal([]byte(out), &result), err)
-		require.Len(t, result.Changes, 1, "no node fails, and all nodes change together: %v", result.Notes)
-		r := &grown{Change: result.Changes[0], seconds: result.Seconds}
+		asked := slices.DeleteFunc(slices.Clone(result.Changes), func(c bench.Change) bool {
+			return c.Kind != "join" && c.Kind != "drain"
+		})
+		require.Len(t, asked, 1, "all nodes change together: %v", result.Notes)
+		r := &grown{Change: asked[0], seconds: result.Seconds, alarms: len(result.Changes) - 1}
 		require.NotContains(t, []*bench.Period{r.Before, r.During, r.After}, (*bench.Period)(nil))
 		t.Logf("%v: before %+v, during %+v, after %+v", r.Change, *r.Before, *r.During, *r.After)
 		return r

@@ -49,6 +49,7 @@ func TestFigures(t *testing.T) {
 		{"NoCoordinators", figureNoCoordinators},
 		{"Return", figureReturn},
 		{"Growth", figureGrowth},
+		{"OverloadedGrowth", figureOverloadedGrowth},
 		{"GrowthPicture", figureGrowthPicture},
 		{"Guard", figureGuard},
 		{"MoveCost", figureMoveCost},
