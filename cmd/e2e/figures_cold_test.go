@@ -88,9 +88,12 @@ func (c *coldCluster) restart(t *testing.T, cold bool) time.Duration {
 
 // load begins a load. stop ends it early.
 func (c *coldCluster) load(t *testing.T, workload string, keys, callers int, flags ...string) (wait func() bench.Result, stop func()) {
+	if !slices.ContainsFunc(flags, func(flag string) bool { return strings.HasPrefix(flag, "--duration=") }) {
+		flags = append(flags, fmt.Sprintf("--duration=%ds", coldSeconds))
+	}
 	cmd, ended := c.begin(t, slices.Concat([]string{
 		"bench", "run", "--workload", workload, "--keys", strconv.Itoa(keys), "--closed", strconv.Itoa(callers),
-		"--value-size", coldValueBytes, "--duration", fmt.Sprint(coldSeconds, "s"), "--warm-up", "0s",
+		"--value-size", coldValueBytes, "--warm-up", "0s",
 		"--no-load", "--no-verify", "--process", "none", "--quiet", "--json", "-",
 	}, flags)...)
 	return func() (r bench.Result) {
