@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -276,6 +277,7 @@ func TestLocateAndWatchWithoutQuorum(t *testing.T) {
 		last := c.processes[2]
 		c.processes[0].halt()
 		c.processes[1].halt()
+		synctest.Wait() // a message that is still on its way would name a leader again
 		await.Until(t, "no leader", func() bool { return last.coordinator.consensus.Leader() == "" })
 		first, err := watch(t, last, &kringv1.WatchRingRequest{}).Recv()
 		require.NoError(t, err)
