@@ -51,6 +51,7 @@ func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOper
 		return nil, err
 	}
 	c.copySizes.surveyAndWait(ctx, slices.ContainsFunc(c.fsm.operations(), func(op *kringv1.Operation) bool { return !state.Ended(op) }))
+	defer c.copySizes.endCall(ctx)
 	trial := c.fsm.cloneState()
 	if own := trial.Table.Settings.ClusterID; req.GetClusterId() != "" && req.GetClusterId() != own {
 		return nil, kverr.Newf(kverr.WrongCluster, "the operation is for cluster %s, this is cluster %s", req.GetClusterId(), own)

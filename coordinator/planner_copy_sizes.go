@@ -26,6 +26,7 @@ type copySizes struct {
 	latestSurvey    uint64 // 0: none
 	fullSurvey      uint64 // the newest survey that is not a routine one
 	fullSurveyStart time.Time
+	callUnanswered  bool                            // no call was answered since one waited for a survey
 	nodes           map[ring.NodeID]nodeSurveyState // the nodes that can measure
 	changed         chan struct{}                   // closed by the next report; nil: no caller waits
 
@@ -161,22 +162,35 @@ func (s *copySizes) storeSizes(t *ring.Table, reported *kringv1.CopySizes) {
 	}
 }
 
-// hasFullSurveyWithin reports whether the last full survey began less than age ago.
-func (s *copySizes) hasFullSurveyWithin(age time.Duration, now time.Time) bool {
+// canReuseSurvey reports whether a call must do with the last full survey, because waiting for another would do harm:
+//   - While the second of two drains waited, the first would move copies to its node.
+//   - The retry of a call that ran out of time would run out of time again.
+func (s *copySizes) canReuseSurvey(othersOpen bool, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.fullSurvey != 0 && now.Sub(s.fullSurveyStart) < age
+	return (othersOpen || s.callUnanswered) && s.fullSurvey != 0 && now.Sub(s.fullSurveyStart) < surveyReuseWindow
+}
+
+// endCall records the end of a call that began with surveyAndWait.
+func (s *copySizes) endCall(ctx context.Context) {
+	if ctx.Err() == nil {
+		s.setCallUnanswered(false)
+	}
+}
+
+func (s *copySizes) setCallUnanswered(unanswered bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.callUnanswered = unanswered
 }
 
 // surveyAndWait starts a survey and waits for the nodes, at most for surveyTimeout. Late nodes keep their earlier sizes.
-//
-// If another operation is open, a recent survey is enough. While the second of two drains waited, the first would move copies
-// to its node.
 func (s *copySizes) surveyAndWait(ctx context.Context, othersOpen bool) {
 	now := time.Now()
-	if othersOpen && s.hasFullSurveyWithin(surveyReuseWindow, now) {
+	if s.canReuseSurvey(othersOpen, now) {
 		return
 	}
+	defer s.setCallUnanswered(true)
 	wait := surveyTimeout
 	if deadline, ok := ctx.Deadline(); ok { // the operation must still be planned and answered
 		wait = min(wait, deadline.Sub(now)*2/3)

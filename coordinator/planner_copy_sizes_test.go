@@ -28,8 +28,12 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		require.Zero(t, beat("old", nil))
 		require.Equal(t, []uint64{7, 7, 7}, sizes())
 
+		call := func(othersOpen bool) {
+			s.surveyAndWait(t.Context(), othersOpen)
+			s.endCall(t.Context())
+		}
 		begun, done := time.Now(), make(chan struct{})
-		go func() { s.surveyAndWait(t.Context(), false); close(done) }()
+		go func() { call(false); close(done) }()
 		synctest.Wait()
 		survey := beat("n1", &kringv1.CopySizes{})
 		require.NotZero(t, survey)
@@ -39,25 +43,35 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		require.Zero(t, time.Since(begun), "an older release is not awaited")
 		require.Equal(t, []uint64{100, 300, 200}, sizes())
 
-		s.surveyAndWait(t.Context(), true)
+		call(true)
 		require.Zero(t, time.Since(begun), "operations in a row share a survey")
-		s.surveyAndWait(t.Context(), false)
+		call(false)
 		require.Equal(t, surveyTimeout, time.Since(begun), "n1 does not answer")
-		s.surveyAndWait(t.Context(), false)
+		call(false)
 		require.Equal(t, surveyTimeout, time.Since(begun), "a silent node is not awaited")
 		require.Equal(t, []uint64{100, 300, 200}, sizes())
 
 		time.Sleep(surveyReuseWindow) //nolint:forbidigo // the clock is simulated
 		before := s.latestSurvey
-		s.surveyAndWait(t.Context(), true)
+		call(true)
 		require.Greater(t, s.latestSurvey, before, "an old survey is not shared")
 
 		beat("n1", &kringv1.CopySizes{})
-		call, cancel := context.WithTimeout(t.Context(), surveyTimeout)
+		attempt, cancel := context.WithTimeout(t.Context(), surveyTimeout)
 		defer cancel()
 		begun = time.Now()
-		s.surveyAndWait(call, false)
+		s.surveyAndWait(attempt, false)
 		require.Equal(t, surveyTimeout*2/3, time.Since(begun), "a late node leaves time for the answer")
+
+		<-attempt.Done() // the plan takes too long
+		s.endCall(attempt)
+		beat("n1", &kringv1.CopySizes{})
+		begun, before = time.Now(), s.latestSurvey
+		call(false)
+		require.Zero(t, time.Since(begun), "the retry has all its time for the plan")
+		require.Equal(t, before, s.latestSurvey)
+		call(false)
+		require.Greater(t, s.latestSurvey, before, "after an answer, the next call gets new sizes")
 	})
 }
 
