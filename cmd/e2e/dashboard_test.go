@@ -78,7 +78,7 @@ func TestDashboard(t *testing.T) {
 	} {
 		if !t.Run(step.name, func(t *testing.T) {
 			step.run(t)
-			require.Empty(t, d.Faults())
+			require.Empty(t, d.faults())
 			require.Empty(t, d.Audit())
 		}) {
 			return // each step needs the state that the one before left
@@ -280,6 +280,24 @@ func (d *dashboard) addNode(t *testing.T) func(command string) {
 	}
 }
 
+// confirm clicks the button of a form until the form closes. On a busy machine, the last dry run may run out of time.
+// The page then starts nothing, and the viewer confirms again.
+func (d *dashboard) confirm(name string) {
+	for open := true; open; {
+		d.Click(name)
+		d.Eval("new Promise(requestAnimationFrame)", nil) // the page has disabled the button
+		d.Until("!document.querySelector('.form .main:disabled')")
+		d.Eval("document.querySelector('.form') !== null", &open)
+	}
+}
+
+// faults returns the page's faults, except the dry runs that ran out of time, which the page repeats.
+func (d *dashboard) faults() []string {
+	return slices.DeleteFunc(d.Faults(), func(fault string) bool {
+		return strings.Contains(fault, "status of 503") && strings.HasSuffix(fault, "dry_run=true")
+	})
+}
+
 func (d *dashboard) testDrain(t *testing.T) {
 	slow := api.Limits{Transfers: 1, TransfersPerNode: 1} // so that the drain lasts longer than the clicks
 	_, err := d.rest.SetLimits(t.Context(), slow)
@@ -288,7 +306,7 @@ func (d *dashboard) testDrain(t *testing.T) {
 	d.Click("Drain…")
 	d.UntilText("#panel", "will move")
 	require.Empty(t, d.Audit())
-	d.Click("Drain n4")
+	d.confirm("Drain n4")
 	for _, step := range []struct{ click, state string }{
 		{"Pause drain of n4", "paused"}, {"Resume drain of n4", "running"}, {"Undo drain of n4", "canceled"},
 	} {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -106,6 +107,31 @@ func TestPagePreviewsChanges(t *testing.T) {
 	require.Equal(t, kringv1.OperationKind_OPERATION_KIND_REMOVE, control.started.Load().GetKind())
 	p.Until(`(box => box.top >= 0 && box.bottom <= innerHeight)(
 		document.querySelector('#change .progress').getBoundingClientRect())`)
+}
+
+// TestPageRetriesASlowDryRun checks when the page asks again after a dry run that took an hour.
+func TestPageRetriesASlowDryRun(t *testing.T) {
+	slowtest.Mark(t)
+	h, p := start(t), browser.Open(t)
+	p.Navigate("http://" + h.address)
+	changeAnswers(p, `async (path, options, real) => {
+		if (!path.includes('dry_run')) return real(path, options)
+		const now = performance.now.bind(performance)
+		performance.now = () => now() + 3600_000
+		return window.answer
+	}`)
+	pauseAfter := func(answer string) time.Duration {
+		var ms float64
+		p.Eval(`import('/dashboard/plan.js').then(async ({ newPlan, begin }) => {
+			window.answer = `+answer+`
+			const form = newPlan('drain', { node: 'n3', weight: 100 })
+			await begin(form)
+			return form.due - performance.now()
+		})`, &ms)
+		return time.Duration(ms) * time.Millisecond
+	}
+	require.Greater(t, pauseAfter(`Response.json({ copies: 9 })`), time.Hour)
+	require.LessOrEqual(t, pauseAfter(`Response.json({ detail: 'too late' }, { status: 503 })`), 5*time.Second)
 }
 
 func TestPageForcesAnOverloadOnlyOnRequest(t *testing.T) {

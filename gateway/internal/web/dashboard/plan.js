@@ -51,7 +51,7 @@ const inputError = ({ kind, weight }) => (kind !== 'set_weight' || Number.isInte
 const basisOf = form => JSON.stringify([form.weight, state.cluster?.settings, state.members?.nodes.map(n => [n.node, n.state, n.label, n.weight, n.zone]),
   running(state).map(c => [c.ids, c.state])])
 
-// preview gets a dry run, and keeps it unless a newer one was requested. A slow one is renewed less often.
+// preview gets a dry run, and keeps it unless a newer one was requested. A slow one is renewed less often, if it has left a plan to show.
 /** @param {Form} form */
 async function preview(form) {
   const basis = basisOf(form), began = performance.now()
@@ -59,7 +59,7 @@ async function preview(form) {
   const result = await call('POST', 'v1/operations?dry_run=true', body(form))
     .then(plan => ({ plan, error: '' }), e => ({ plan: e.plan ?? null, error: e.message }))
   const ended = performance.now()
-  if (form.asked === basis) Object.assign(form, result, { basis, due: ended + Math.max(RENEW, 10 * (ended - began)) })
+  if (form.asked === basis) Object.assign(form, result, { basis, due: ended + Math.max(RENEW, result.plan ? 10 * (ended - began) : 0) })
 }
 
 // surprises reports whether a plan differs from the one that the viewer has seen, by more than estimates do, or by a new warning.
