@@ -169,7 +169,7 @@ func (c *Coordinators) ChangePartitions(
 func (c *Coordinators) RecoverPartitions(
 	ctx context.Context, req *kringv1.RecoverPartitionsRequest,
 ) (*kringv1.RecoverPartitionsResponse, error) {
-	resp, err := callWithFailover(ctx, c, coordinatorAPI.RecoverPartitions, req, nil)
+	resp, err := changeWithFailover(ctx, c, coordinatorAPI.RecoverPartitions, req)
 	c.observeMapVersion(resp.GetTableVersion())
 	return resp, err
 }

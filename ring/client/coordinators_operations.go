@@ -17,14 +17,17 @@ import (
 func (c *Coordinators) StartOperation(
 	ctx context.Context, req *kringv1.StartOperationRequest,
 ) (*kringv1.StartOperationResponse, error) {
-	return callWithFailover(ctx, c, coordinatorAPI.StartOperation, req, nil)
+	if req.GetDryRun() {
+		return callWithFailover(ctx, c, coordinatorAPI.StartOperation, req, nil)
+	}
+	return changeWithFailover(ctx, c, coordinatorAPI.StartOperation, req)
 }
 
 // ChangeOperation pauses, resumes or cancels an operation.
 func (c *Coordinators) ChangeOperation(
 	ctx context.Context, req *kringv1.ChangeOperationRequest,
 ) (*kringv1.ChangeOperationResponse, error) {
-	return callWithFailover(ctx, c, coordinatorAPI.ChangeOperation, req, nil)
+	return changeWithFailover(ctx, c, coordinatorAPI.ChangeOperation, req)
 }
 
 // ListOperations returns the running operations and the newest of those that have ended, or only the requested one.
@@ -36,27 +39,27 @@ func (c *Coordinators) ListOperations(
 
 // SetRebalance replaces the settings for moving copies.
 func (c *Coordinators) SetRebalance(ctx context.Context, req *kringv1.SetRebalanceRequest) (*kringv1.SetRebalanceResponse, error) {
-	return callWithFailover(ctx, c, coordinatorAPI.SetRebalance, req, nil)
+	return changeWithFailover(ctx, c, coordinatorAPI.SetRebalance, req)
 }
 
 // SetDefaultTTL sets or removes the default TTL of a prefix. Repeating the call does no harm.
 func (c *Coordinators) SetDefaultTTL(ctx context.Context, req *kringv1.SetDefaultTTLRequest) (*kringv1.SetDefaultTTLResponse, error) {
-	return callWithFailover(ctx, c, coordinatorAPI.SetDefaultTTL, req, nil)
+	return changeWithFailover(ctx, c, coordinatorAPI.SetDefaultTTL, req)
 }
 
 // SetSideline sidelines a node, takes it back, or switches automatic sidelining. Repeating the call does no harm.
 func (c *Coordinators) SetSideline(ctx context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error) {
-	return callWithFailover(ctx, c, coordinatorAPI.SetSideline, req, nil)
+	return changeWithFailover(ctx, c, coordinatorAPI.SetSideline, req)
 }
 
 // SetPrimaryZones sets the zones in which primaries should be. Repeating the call does no harm.
 func (c *Coordinators) SetPrimaryZones(ctx context.Context, req *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error) {
-	return callWithFailover(ctx, c, coordinatorAPI.SetPrimaryZones, req, nil)
+	return changeWithFailover(ctx, c, coordinatorAPI.SetPrimaryZones, req)
 }
 
 // RaiseLevel raises the cluster level, if every member supports the new one. Repeating the call does no harm.
 func (c *Coordinators) RaiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
-	return callWithFailover(ctx, c, coordinatorAPI.RaiseLevel, req, nil)
+	return changeWithFailover(ctx, c, coordinatorAPI.RaiseLevel, req)
 }
 
 // GetRebalance returns what moves now and what is left to move.

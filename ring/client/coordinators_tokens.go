@@ -8,12 +8,12 @@ import (
 
 // PutToken adds a token, or replaces the one with the same name.
 func (c *Coordinators) PutToken(ctx context.Context, req *kringv1.PutTokenRequest) (*kringv1.PutTokenResponse, error) {
-	return callWithFailover(ctx, c, coordinatorAPI.PutToken, req, nil)
+	return changeWithFailover(ctx, c, coordinatorAPI.PutToken, req)
 }
 
 // RevokeToken removes a token.
 func (c *Coordinators) RevokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
-	return callWithFailover(ctx, c, coordinatorAPI.RevokeToken, req, nil)
+	return changeWithFailover(ctx, c, coordinatorAPI.RevokeToken, req)
 }
 
 // ListTokens returns all tokens without their secrets.

@@ -1,0 +1,33 @@
+package client
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// changeWithFailover is callWithFailover for a change by an operator. If a coordinator has received the request and
+// may have decided it, a failure to get a final answer has the code OutcomeUnknown.
+func changeWithFailover[Request, Response any](
+	ctx context.Context, c *Coordinators,
+	call func(coordinatorAPI, context.Context, Request, ...grpc.CallOption) (Response, error), req Request,
+) (Response, error) {
+	mayBeDecided := false
+	attempt := func(api coordinatorAPI, ctx context.Context, req Request, _ ...grpc.CallOption) (Response, error) {
+		var receiver peer.Peer // stays empty without a connection
+		resp, err := call(api, ctx, req, grpc.Peer(&receiver))
+		switch kverr.CodeOf(kverr.FromGRPC(err)) {
+		case kverr.Unavailable, kverr.Deadline, kverr.Canceled: // a follower also passes these on from the leader
+			mayBeDecided = mayBeDecided || receiver.Addr != nil
+		}
+		return resp, err
+	}
+	resp, err := callWithFailover(ctx, c, attempt, req, nil)
+	if mayBeDecided && shouldTryNextCoordinator(err) {
+		err = kverr.New(kverr.OutcomeUnknown, "the change may or may not have happened: "+kverr.As(err).Message)
+	}
+	return resp, err
+}
