@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -26,7 +27,7 @@ type copySizes struct {
 	latestSurvey    uint64 // 0: none
 	fullSurvey      uint64 // the newest survey that is not a routine one
 	fullSurveyStart time.Time
-	callUnanswered  bool                            // no call was answered since one waited for a survey
+	callUnanswered  bool                            // a call has waited for a survey, and got no answer
 	nodes           map[ring.NodeID]nodeSurveyState // the nodes that can measure
 	changed         chan struct{}                   // closed by the next report; nil: no caller waits
 
@@ -52,6 +53,7 @@ func (s *copySizes) reset() {
 	defer s.mu.Unlock()
 	s.latestSurvey, s.fullSurvey, s.fullSurveyStart, s.nodes, s.bytes, s.exact, s.bytesSnapshot = 0, 0, time.Time{}, nil, nil, nil, nil
 	s.pendingSample, s.routineSurveyStart, s.routineSurvey, s.sample = weigh.Sample{}, time.Time{}, 0, nil
+	s.callUnanswered = false
 }
 
 // maybeStartFullSurvey starts a full survey, unless the last one is younger than age.
@@ -162,7 +164,7 @@ func (s *copySizes) storeSizes(t *ring.Table, reported *kringv1.CopySizes) {
 	}
 }
 
-// canReuseSurvey reports whether a call must do with the last full survey, because waiting for another would do harm:
+// canReuseSurvey reports whether a call must use the last full survey, because waiting for another would do harm:
 //   - While the second of two drains waited, the first would move copies to its node.
 //   - The retry of a call that ran out of time would run out of time again.
 func (s *copySizes) canReuseSurvey(othersOpen bool, now time.Time) bool {
@@ -190,13 +192,14 @@ func (s *copySizes) surveyAndWait(ctx context.Context, othersOpen bool) {
 	if s.canReuseSurvey(othersOpen, now) {
 		return
 	}
-	defer s.setCallUnanswered(true)
 	wait := surveyTimeout
 	if deadline, ok := ctx.Deadline(); ok { // the operation must still be planned and answered
 		wait = min(wait, deadline.Sub(now)*2/3)
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
+	// A caller that leaves early, as with Ctrl-C, does not retry, and its survey is incomplete.
+	defer func() { s.setCallUnanswered(!errors.Is(ctx.Err(), context.Canceled)) }()
 	survey := s.maybeStartFullSurvey(0, now)
 	for changed := s.nextReportIfPending(survey, now); changed != nil; changed = s.nextReportIfPending(survey, now) {
 		select {

@@ -72,6 +72,14 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		require.Equal(t, before, s.latestSurvey)
 		call(false)
 		require.Greater(t, s.latestSurvey, before, "after an answer, the next call gets new sizes")
+
+		interrupted, interrupt := context.WithCancel(t.Context())
+		interrupt()
+		s.surveyAndWait(interrupted, false)
+		s.endCall(interrupted)
+		before = s.latestSurvey
+		call(false)
+		require.Greater(t, s.latestSurvey, before, "the call after an interrupted one is no retry")
 	})
 }
 

@@ -282,8 +282,10 @@ func (d *dashboard) addNode(t *testing.T) func(command string) {
 
 // confirm clicks the button of a form until the form closes. On a busy machine, the last dry run may run out of time.
 // The page then starts nothing, and the viewer confirms again.
-func (d *dashboard) confirm(name string) {
-	for open := true; open; {
+func (d *dashboard) confirm(t *testing.T, name string) {
+	t.Helper()
+	for open, try := true, 1; open; try++ {
+		require.LessOrEqual(t, try, 3, d.Text(".form"))
 		d.Click(name)
 		d.Eval("new Promise(requestAnimationFrame)", nil) // the page has disabled the button
 		d.Until("!document.querySelector('.form .main:disabled')")
@@ -291,7 +293,7 @@ func (d *dashboard) confirm(name string) {
 	}
 }
 
-// faults returns the page's faults, except the dry runs that ran out of time, which the page repeats.
+// faults returns the page's faults, except the 503 of a dry run, which the page repeats.
 func (d *dashboard) faults() []string {
 	return slices.DeleteFunc(d.Faults(), func(fault string) bool {
 		return strings.Contains(fault, "status of 503") && strings.HasSuffix(fault, "dry_run=true")
@@ -306,7 +308,7 @@ func (d *dashboard) testDrain(t *testing.T) {
 	d.Click("Drain…")
 	d.UntilText("#panel", "will move")
 	require.Empty(t, d.Audit())
-	d.confirm("Drain n4")
+	d.confirm(t, "Drain n4")
 	for _, step := range []struct{ click, state string }{
 		{"Pause drain of n4", "paused"}, {"Resume drain of n4", "running"}, {"Undo drain of n4", "canceled"},
 	} {

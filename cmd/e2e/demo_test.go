@@ -50,7 +50,7 @@ func TestDemonstration(t *testing.T) {
 	d.Eval(`(r => !document.elementFromPoint(r.x + r.width / 2, r.y + r.height / 2).closest('#plot'))(
 		(scrollTo(0, 0), document.querySelector('#plot svg').getBoundingClientRect()))`, &covered)
 	require.False(t, covered, "the form leaves the chart visible")
-	d.confirm("Remove n1")
+	d.confirm(t, "Remove n1")
 	d.awaitMoves("n1 is removed")
 	await.Until(t, "the directory of n1 is deleted", func() bool {
 		_, err := os.Stat(filepath.Join(data, "n1"))

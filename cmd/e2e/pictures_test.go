@@ -50,7 +50,7 @@ func TestPictures(t *testing.T) {
 	d.Click("Plan to remove n1")
 	d.UntilText("#panel", "will move")
 	d.pictures(directory, "plan")
-	d.confirm("Remove n1")
+	d.confirm(t, "Remove n1")
 	d.Until(moved(25))
 	d.pictures(directory, "remove")
 }

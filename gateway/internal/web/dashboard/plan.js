@@ -51,7 +51,7 @@ const inputError = ({ kind, weight }) => (kind !== 'set_weight' || Number.isInte
 const basisOf = form => JSON.stringify([form.weight, state.cluster?.settings, state.members?.nodes.map(n => [n.node, n.state, n.label, n.weight, n.zone]),
   running(state).map(c => [c.ids, c.state])])
 
-// preview gets a dry run, and keeps it unless a newer one was requested. A slow one is renewed less often, if it has left a plan to show.
+// preview gets a dry run, and keeps it unless a newer one was requested. A slow one is renewed less often, unless it returned no plan.
 /** @param {Form} form */
 async function preview(form) {
   const basis = basisOf(form), began = performance.now()
