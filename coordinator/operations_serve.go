@@ -50,13 +50,19 @@ func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOper
 	if err := c.checkCanPropose(); err != nil {
 		return nil, err
 	}
-	c.copySizes.surveyAndWait(ctx, slices.ContainsFunc(c.fsm.operations(), func(op *kringv1.Operation) bool { return !state.Ended(op) }))
-	defer c.copySizes.endCall(ctx)
-	trial := c.fsm.cloneState()
-	if own := trial.Table.Settings.ClusterID; req.GetClusterId() != "" && req.GetClusterId() != own {
+	current := c.fsm.cloneState()
+	if own := current.Table.Settings.ClusterID; req.GetClusterId() != "" && req.GetClusterId() != own {
 		return nil, kverr.Newf(kverr.WrongCluster, "the operation is for cluster %s, this is cluster %s", req.GetClusterId(), own)
 	}
-	cluster, err := c.clusterForPreview(trial, time.Now())
+	// A retry needs no plan and no decision. Both are slowest now, while the first copies move.
+	if _, repeated := current.Operations.Tokens[req.GetToken()]; repeated && !req.GetDryRun() {
+		again := &kringv1.StartOperationCommand{Operation: req.GetOperation(), Token: req.GetToken()}
+		op, err := current.StartOperation(0, 0, again)
+		return &kringv1.StartOperationResponse{Operation: op}, err
+	}
+	c.copySizes.surveyAndWait(ctx, len(current.Control().Open) > 0)
+	defer c.copySizes.endCall(ctx)
+	cluster, err := c.clusterForPreview(c.fsm.cloneState(), time.Now())
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/coordinator/internal/plan"
@@ -205,10 +206,17 @@ func TestOperations(t *testing.T) {
 		require.NoError(t, err)
 		id := started.GetOperation().GetId()
 		require.EqualValues(t, held["n1"], started.GetOperation().GetCopiesTotal())
+		decisions := c.leader().coordinator.metrics.proposals.WithLabelValues("start_operation", codeLabel(nil))
+		decided := testutil.ToFloat64(decisions)
 		again, err := c.start(drainOf("n1"))
 		require.NoError(t, err)
 		require.Equal(t, id, again.GetOperation().GetId(), "the same token")
-		other := drainOf("n1")
+		require.InDelta(t, decided, testutil.ToFloat64(decisions), 0, "a retry is answered without a decision")
+		other := drainOf("n2")
+		other.Token = drainOf("n1").GetToken()
+		_, err = c.start(other)
+		statetest.Refused(t, kverr.IdempotencyMismatch, err)
+		other = drainOf("n1")
 		other.Token = ""
 		_, err = c.start(other)
 		statetest.Refused(t, kverr.Conflict, err)
