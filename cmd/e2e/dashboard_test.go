@@ -293,10 +293,11 @@ func (d *dashboard) confirm(t *testing.T, name string) {
 	}
 }
 
-// faults returns the page's faults, except the 503 of a dry run, which the page repeats.
+// faults returns the page's faults, except the 503 of a dry run and the 504 of a start, which the page repeats.
 func (d *dashboard) faults() []string {
 	return slices.DeleteFunc(d.Faults(), func(fault string) bool {
-		return strings.Contains(fault, "status of 503") && strings.HasSuffix(fault, "dry_run=true")
+		return strings.Contains(fault, "status of 503") && strings.HasSuffix(fault, "dry_run=true") ||
+			strings.Contains(fault, "status of 504") && strings.HasSuffix(fault, "/v1/operations")
 	})
 }
 

@@ -134,6 +134,32 @@ func TestPageRetriesASlowDryRun(t *testing.T) {
 	require.LessOrEqual(t, pauseAfter(`Response.json({ detail: 'too late' }, { status: 503 })`), 5*time.Second)
 }
 
+func TestPageRepeatsAStartWithAnUnknownOutcome(t *testing.T) {
+	slowtest.Mark(t)
+	h, p := start(t), browser.Open(t)
+	p.Navigate("http://" + h.address)
+	changeAnswers(p, `async (path, options, real) => {
+		if (options.method !== 'POST') return real(path, options)
+		if (path.includes('dry_run')) return Response.json({ copies: 9, nodes: [] })
+		const code = window.codes[window.keys.push(new Headers(options.headers).get('Idempotency-Key')) - 1]
+		return code ? Response.json({ code, detail: code }, { status: 500 }) : Response.json({ id: 1 })
+	}`)
+	for codes, want := range map[string]string{
+		`['outcome_unknown']`:              "2 requests, 1 key: started",
+		`Array(9).fill('outcome_unknown')`: "3 requests, 1 key: outcome_unknown",
+		`['conflict']`:                     "1 requests, 1 key: conflict",
+	} {
+		var got string
+		p.Eval(`import('/dashboard/plan.js').then(async ({ newPlan, begin }) => {
+			Object.assign(window, { codes: `+codes+`, keys: [] })
+			const form = { ...newPlan('drain', { node: 'n3', weight: 100 }), plan: { copies: 9, nodes: [] } }
+			const result = await begin(form) ? 'started' : form.failure
+			return keys.length + ' requests, ' + new Set(keys).size + ' key: ' + result
+		})`, &got)
+		require.Equal(t, want, got)
+	}
+}
+
 func TestPageForcesAnOverloadOnlyOnRequest(t *testing.T) {
 	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)

@@ -73,6 +73,11 @@ function surprises(seen, plan) {
     Boolean(plan.verdict?.warnings.some(warning => !known.has(gist(warning))))
 }
 
+// start asks again while the outcome is unknown. The viewer could not: if the operation runs, the next dry run is refused.
+/** @param {Form} form @returns {Promise<unknown>} */
+const start = (form, retries = 2) => call('POST', `v1/operations${form.force ? '?force=true' : ''}`, body(form), { 'Idempotency-Key': form.key })
+  .catch(e => (e.code === 'outcome_unknown' && retries > 0 ? start(form, retries - 1) : Promise.reject(e)))
+
 // begin starts the operation if its preview still holds, and reports whether it has. The page learns of changes a second late.
 /** @param {Form} form */
 export async function begin(form) {
@@ -82,7 +87,7 @@ export async function begin(form) {
     await preview(form)
     if (form.error || !form.plan || !seen) throw new Error('Nothing was started.')
     if (surprises(seen, form.plan)) throw new Error('Nothing was started: the cluster has changed. Check the new preview, and confirm again.')
-    await call('POST', `v1/operations${form.force ? '?force=true' : ''}`, body(form), { 'Idempotency-Key': form.key })
+    await start(form)
   } catch (e) { form.failure = e.message }
   form.busy = false
   return !form.failure
