@@ -54,7 +54,7 @@ func (c *Coordinator) startOperation(ctx context.Context, req *kringv1.StartOper
 	if own := current.Table.Settings.ClusterID; req.GetClusterId() != "" && req.GetClusterId() != own {
 		return nil, kverr.Newf(kverr.WrongCluster, "the operation is for cluster %s, this is cluster %s", req.GetClusterId(), own)
 	}
-	// A retry needs no plan and no decision. Both are slowest now, while the first copies move.
+	// A retry needs no plan and no decision. Both are slow while the first copies move.
 	if _, repeated := current.Operations.Tokens[req.GetToken()]; repeated && !req.GetDryRun() {
 		again := &kringv1.StartOperationCommand{Operation: req.GetOperation(), Token: req.GetToken()}
 		op, err := current.StartOperation(0, 0, again)

@@ -56,7 +56,7 @@ func (b Backups) Note(ctx context.Context, req *kringv1.NoteBackupRequest) (*kri
 
 // RaiseVersions makes partitions continue at higher versions. Their copies are then re-replicated from the primary.
 func (b Backups) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
-	return callWithFailover(ctx, b.client.coordinators, coordinatorAPI.RaiseVersions, req, nil)
+	return changeWithFailover(ctx, b.client.coordinators, coordinatorAPI.RaiseVersions, req)
 }
 
 // ReadPage reads keys or log entries from a partition's primary.

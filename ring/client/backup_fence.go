@@ -25,7 +25,7 @@ const (
 
 // ChangeFence changes who may write. In a secure cluster, it needs an administrator.
 func (b Backups) ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
-	return callWithFailover(ctx, b.client.coordinators, coordinatorAPI.ChangeFence, req, nil)
+	return changeWithFailover(ctx, b.client.coordinators, coordinatorAPI.ChangeFence, req)
 }
 
 // NoteStandby stores the progress of a standby, and returns the fence.

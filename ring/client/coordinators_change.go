@@ -9,8 +9,9 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// changeWithFailover is callWithFailover for a change by an operator. If a coordinator has received the request and
-// may have decided it, a failure to get a final answer has the code OutcomeUnknown.
+// changeWithFailover is callWithFailover for a change by an operator. If a coordinator may have decided the request, a
+// failure to get a final answer has the code OutcomeUnknown. That includes a refusal with Unavailable: a follower whose
+// leader has failed gives the same code.
 func changeWithFailover[Request, Response any](
 	ctx context.Context, c *Coordinators,
 	call func(coordinatorAPI, context.Context, Request, ...grpc.CallOption) (Response, error), req Request,
@@ -20,7 +21,7 @@ func changeWithFailover[Request, Response any](
 		var receiver peer.Peer // stays empty without a connection
 		resp, err := call(api, ctx, req, grpc.Peer(&receiver))
 		switch kverr.CodeOf(kverr.FromGRPC(err)) {
-		case kverr.Unavailable, kverr.Deadline, kverr.Canceled: // a follower also passes these on from the leader
+		case kverr.Unavailable, kverr.Deadline, kverr.Canceled:
 			mayBeDecided = mayBeDecided || receiver.Addr != nil
 		}
 		return resp, err

@@ -147,6 +147,7 @@ func TestPageRepeatsAStartWithAnUnknownOutcome(t *testing.T) {
 	for codes, want := range map[string]string{
 		`['outcome_unknown']`:              "2 requests, 1 key: started",
 		`Array(9).fill('outcome_unknown')`: "3 requests, 1 key: outcome_unknown",
+		`['outcome_unknown', 'deadline']`:  "2 requests, 1 key: outcome_unknown",
 		`['conflict']`:                     "1 requests, 1 key: conflict",
 	} {
 		var got string

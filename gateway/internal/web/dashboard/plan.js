@@ -73,10 +73,11 @@ function surprises(seen, plan) {
     Boolean(plan.verdict?.warnings.some(warning => !known.has(gist(warning))))
 }
 
-// start asks again while the outcome is unknown. The viewer could not: if the operation runs, the next dry run is refused.
+// start asks again while the outcome is unknown. Confirming again would fail: once the operation runs, its dry run is refused.
+// A retry that fails does not show that the first request has failed too, so the first error stays.
 /** @param {Form} form @returns {Promise<unknown>} */
 const start = (form, retries = 2) => call('POST', `v1/operations${form.force ? '?force=true' : ''}`, body(form), { 'Idempotency-Key': form.key })
-  .catch(e => (e.code === 'outcome_unknown' && retries > 0 ? start(form, retries - 1) : Promise.reject(e)))
+  .catch(e => (e.code === 'outcome_unknown' && retries > 0 ? start(form, retries - 1).catch(() => Promise.reject(e)) : Promise.reject(e)))
 
 // begin starts the operation if its preview still holds, and reports whether it has. The page learns of changes a second late.
 /** @param {Form} form */
