@@ -54,7 +54,7 @@ func (c *Coordinator) updateBackupNotes(
 	if r := req.GetLosses(); r != nil && (!validTargetName(r.GetTarget()) || proto.Size(r) > maxLossReportBytes) {
 		return nil, kverr.New(kverr.BadRequest, "the report of losses is too long, or its target is not valid")
 	}
-	if c.mapFeed.table().Settings.Level < clusterlevel.UsedTargets || req.GetBackupUnixMillis() == 0 {
+	if req.GetBackupUnixMillis() == 0 {
 		req.TargetHash = 0
 	}
 	if f := c.mapFeed.table().Settings.Fence; f.Closed() && req.GetRestore() != nil && !req.GetForget() {

@@ -3,18 +3,13 @@ package coordinator
 import (
 	"time"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// recordImpact adds the newest requests of clients to the operations, and replicates the figures that are due. Below
-// clusterlevel.ClientImpact, only this leader knows them.
+// recordImpact adds the newest requests of clients to the operations, and replicates the figures that are due.
 func (l *leader) recordImpact(now time.Time) error {
 	t := l.mapFeed.table()
 	if !l.impact.Advance(l.fsm.operations(), now, l.heartbeats.clusterTime(t, now)) {
-		return nil
-	}
-	if t.Settings.Level < clusterlevel.ClientImpact {
 		return nil
 	}
 	return l.impact.Store(now, func(cmd *kringv1.RecordImpactCommand) error {

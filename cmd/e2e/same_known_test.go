@@ -34,24 +34,24 @@ func (d *difference) explains(request, was, now, change string) bool {
 // knownDifferences lists all differences from a release. Keep each entry so narrow that it hides no other change.
 var knownDifferences = []difference{
 	{
-		section: unreleased, words: "a 304 has `Kring-TTL`", reason: "a cache kept the TTL of its first answer",
+		section: "0.14.0", words: "a 304 has `Kring-TTL`", reason: "a cache kept the TTL of its first answer",
 		now: `^answer: 304`, change: `header\.Kring-Ttl: absent → `,
 	},
 	{
-		section: unreleased, words: "closes its range until it is complete", reason: "the index lists one more call",
+		section: "0.14.0", words: "closes its range until it is complete", reason: "the index lists one more call",
 		now: `POST /v1/restore/range`, change: `\.calls\[\d+\]: absent → `,
 	},
 	{
-		section: unreleased, words: "An option with an empty value returns 400",
+		section: "0.14.0", words: "An option with an empty value returns 400",
 		reason:  "the release switched on an option that the client had not set",
 		request: `^\S+ \S*=(&|\s|$)`, now: `must be true or false, or be left out`,
 	},
 	{
-		section: unreleased, words: "`kring members` shows each member's version", reason: "a new field",
+		section: "0.14.0", words: "`kring members` shows each member's version", reason: "a new field",
 		change: `\.(coordinators|nodes|gateways)\[\d+\](\.report)?\.version: absent → `,
 	},
 	{
-		section: unreleased, words: "or `?force=true` over REST", reason: "the release refused the new parameter",
+		section: "0.14.0", words: "or `?force=true` over REST", reason: "the release refused the new parameter",
 		request: `^POST /v1/operations`, was: `^answer: 400 [^\n]*unknown query parameter \\"force\\"`,
 	},
 	{
@@ -146,11 +146,11 @@ var knownDifferences = []difference{
 		was: `no_route|method_not_allowed|unknown query parameter|is not a field|op is \\"|^answer: exit 2`,
 	},
 	{
-		section: unreleased, words: "how full each node is", reason: "new fields",
+		section: "0.14.0", words: "how full each node is", reason: "new fields",
 		change: `\.(capacity|utilization)\b[^:]*: absent → `,
 	},
 	{
-		section: unreleased, words: "Previews show the load", reason: "one more note",
+		section: "0.14.0", words: "Previews show the load", reason: "one more note",
 		now:    `the busiest node would then need|the load of .* is not known`,
 		change: `\.notes\[\d+\]: absent → `,
 	},

@@ -40,7 +40,7 @@ spec:
           automountServiceAccountToken: false
           containers:
             - name: kring
-              image: localhost/kring:0.14.0
+              image: localhost/kring:0.15.0
               securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
               args: ["backup","--keep=48"]
               envFrom: [{secretRef: {name: "kring-backup"}}]

@@ -36,7 +36,7 @@ spec:
           automountServiceAccountToken: false
           containers:
             - name: kring
-              image: localhost/kring:0.14.0
+              image: localhost/kring:0.15.0
               securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
               resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 256Mi}}
               args:

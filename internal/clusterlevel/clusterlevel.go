@@ -9,8 +9,8 @@ const Newest = 16
 // Floor is the lowest level at which this release serves, and FloorRelease the release before this one, whose highest
 // level it is. The leader raises a cluster that was stored at a lower level.
 const (
-	Floor        = 15
-	FloorRelease = "0.13.0"
+	Floor        = 16
+	FloorRelease = "0.14.0"
 )
 
 // UpgradeAdvice tells operators what to do after they have started this release beside one before FloorRelease.
@@ -30,11 +30,5 @@ const (
 	Revisions     = 11 // settings have a revision; coordinators record the releases of appliers and backups
 	History       = 12 // coordinators keep their newest decisions, and notes of losses
 	Intents       = 15 // coordinators keep the intent of each move, and count a copy when it has arrived
-)
-
-// The additions above Floor, in the order of their levels. A released one never changes.
-const (
-	ClosedRanges = 16 // the fence closes the keys that a restore or a standby's first load has yet to complete
-	UsedTargets  = 16 // coordinators remember the targets of backups
-	ClientImpact = 16 // operations keep what clients saw before, during and after them
+	ClosedRanges  = 16 // the fence closes the keys that a restore or a standby's first load has yet to complete
 )

@@ -65,7 +65,7 @@ spec:
                     app.kubernetes.io/component: coordinator
       containers:
         - name: kring
-          image: localhost/kring:0.14.0
+          image: localhost/kring:0.15.0
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           args:
             - coordinator

@@ -93,7 +93,7 @@ spec:
                     app.kubernetes.io/component: gateway
       containers:
         - name: kring
-          image: localhost/kring:0.14.0
+          image: localhost/kring:0.15.0
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           args:
             - gateway

@@ -94,7 +94,7 @@ spec:
                     app.kubernetes.io/component: node
       containers:
         - name: kring
-          image: localhost/kring:0.14.0
+          image: localhost/kring:0.15.0
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           args:
             - node
