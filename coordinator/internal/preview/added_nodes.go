@@ -14,7 +14,8 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// applyRebalance adds the requested nodes to the state. It requires their joins, and all open operations.
+// applyRebalance adds the requested nodes to the state. It requires their joins, or without added nodes all open
+// operations.
 func (c *Cluster) applyRebalance(request *kringv1.Operation) (*dryRun, error) {
 	t := &dryRun{
 		op:          &kringv1.Operation{Kind: state.OpRebalance, Add: request.GetAdd(), Zone: request.GetZone(), Weight: request.GetWeight()},
@@ -29,6 +30,9 @@ func (c *Cluster) applyRebalance(request *kringv1.Operation) (*dryRun, error) {
 		return nil, kverr.New(kverr.BadRequest, "the zone and the weight are those of added nodes: say how many to add")
 	case request.GetWeight() > state.MaxWeight:
 		return nil, kverr.Newf(kverr.BadRequest, "weight %d: 1 to %d", request.GetWeight(), state.MaxWeight)
+	}
+	if request.GetAdd() > 0 {
+		t.requiredOps, t.otherOps = nil, t.requiredOps
 	}
 	for n := 1; len(t.addedNodes) < int(request.GetAdd()); n++ {
 		id := ring.NodeID(fmt.Sprintf("new-%d", n))

@@ -59,6 +59,11 @@ func (r *dryRun) simulatePlan(in *plan.Input) (*plan.Outcome, *kringv1.Verdict, 
 		}
 		return outcome, verdict, nil
 	}
+	for _, op := range r.otherOps {
+		if obstacle := outcome.Obstacle(op); obstacle != "" {
+			verdict.Warnings = append(verdict.Warnings, state.Describe(op)+" would still wait: "+obstacle)
+		}
+	}
 	if lowOnDisk := outcome.End.Cramped(); len(lowOnDisk) > 0 {
 		verdict.Warnings = append(verdict.Warnings, fmt.Sprintf("the disk of %s has no room for its whole share", lowOnDisk[0]))
 	}

@@ -39,6 +39,7 @@ type dryRun struct {
 	tableBefore *ring.Table
 	openBefore  []*kringv1.Operation
 	requiredOps []*kringv1.Operation // the operations that must be done at the end
+	otherOps    []*kringv1.Operation // open operations that the change may be meant to help; an obstacle is a warning
 	addedNodes  []ring.Member        // nodes that do not exist yet
 }
 

@@ -196,6 +196,29 @@ func TestNodesThatDoNotExistYet(t *testing.T) {
 	statetest.Refused(t, kverr.BadRequest, err)
 }
 
+func TestAddedNodesAreJudgedByTheirOwnJoins(t *testing.T) {
+	add := &kringv1.Operation{Kind: state.OpRebalance, Add: 1}
+	t.Run("beside a replacement that waits", func(t *testing.T) {
+		w := newWorld(t, plain(3))
+		w.Start(&kringv1.Operation{Kind: state.OpReplace, NodeId: "n3", OtherNodeId: "n9"})
+		verdict := w.try(add).GetVerdict()
+		require.Empty(t, verdict.GetObstacle())
+		require.Len(t, verdict.GetWarnings(), 1)
+		require.Regexp(t, `n3.* would still wait: .*n9`, verdict.GetWarnings()[0])
+		require.Contains(t, w.try(&kringv1.Operation{Kind: state.OpRebalance}).GetVerdict().GetObstacle(), "n9",
+			"without added nodes, the open operations are the change")
+	})
+	t.Run("beside a drain that they unblock", func(t *testing.T) {
+		w := newWorld(t, plain(4))
+		w.leaveRoom(0, "n1", "n2", "n3")
+		w.Start(drain("n4"))
+		require.NotEmpty(t, w.try(&kringv1.Operation{Kind: state.OpRebalance}).GetVerdict().GetObstacle())
+		verdict := w.try(add).GetVerdict()
+		require.Empty(t, verdict.GetObstacle())
+		require.NotContains(t, fmt.Sprint(verdict.GetWarnings()), "would still wait")
+	})
+}
+
 func TestAReplacementMovesEachCopyOnce(t *testing.T) {
 	for _, zones := range [][]string{plain(3), plain(4), plain(7), plain(20), {"a", "b", "c"}, {"a", "b", "c", "a", "b", "c"}, {"a", "a", "b", "b"}} {
 		for _, weight := range []uint32{50, 100, 200} {
