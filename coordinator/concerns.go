@@ -10,6 +10,7 @@ import (
 	"github.com/kringdb/kring/coordinator/internal/health"
 	"github.com/kringdb/kring/coordinator/internal/weigh"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/machine"
 	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -154,6 +155,7 @@ func (h *heartbeatTracker) nodeHealthReport(b *nodeHeartbeat, t *ring.Table, old
 		Member: health.Member{Concerns: b.concerns, Ahead: clockReading{b.clockSkew, b.hasClock}.skewFromCluster(offset)},
 		Load:   b.load, Stalls: b.partitionStalls, StalledSince: b.stalledSince,
 		StaleMap: b.tableVersion < oldVersion && now.Sub(b.registeredAt) >= maxPropagationLag,
+		Kernel:   machine.KernelOf(b.work.CoreSetID()),
 		SetBack:  h.copiesAheadOfTable(b, t, now),
 	}
 	if b.expiryClockNanos != 0 { // this difference excludes the delay of the heartbeat

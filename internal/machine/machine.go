@@ -56,3 +56,12 @@ func isLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return err == nil && ip.IsLoopback() || host == "localhost"
 }
+
+// CoreSetID returns the ID of some cores of a machine, from hashes of the kernel's boot ID and of the set of cores.
+func CoreSetID(kernel, cores uint32) uint64 { return uint64(kernel)<<32 | uint64(cores) }
+
+// KernelOf returns the part of a CoreSetID that all processes of one kernel share, whichever cores they may use.
+//
+// It reveals containers with addresses of their own on one host. It changes at each boot, and is unknown for a node
+// that is down, so it serves for warnings and not for placement.
+func KernelOf(coreSetID uint64) uint32 { return uint32(coreSetID >> 32) }

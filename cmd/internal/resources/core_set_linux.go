@@ -2,12 +2,13 @@ package resources
 
 import (
 	"fmt"
-	"hash/fnv"
+	"hash/crc32"
 	"os"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
+	"github.com/kringdb/kring/internal/machine"
 	"github.com/kringdb/kring/internal/system"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -22,8 +23,8 @@ type coreTimes struct {
 	idle, busy float64
 }
 
-// Measure returns the cores, and how idle they were since the last call. It returns nil at the first call, and if the
-// system hides the figures. Calls must not overlap.
+// Measure returns the cores, and how idle they were since the last call. The first call counts none as idle. It
+// returns nil if the system hides the figures. Calls must not overlap.
 func (m *CoreSetMeter) Measure() *kringv1.CoreSet {
 	if system.Simulated() != nil {
 		return nil
@@ -34,6 +35,9 @@ func (m *CoreSetMeter) Measure() *kringv1.CoreSet {
 	}
 	before := m.last
 	m.last = now
+	if before == (coreTimes{}) {
+		return &kringv1.CoreSet{Id: now.id, Cores: now.cores}
+	}
 	return now.since(before)
 }
 
@@ -67,9 +71,8 @@ func readCoreTimes() (coreTimes, error) {
 
 // sumCoreTimes counts the time of programs with a low priority as idle, because they yield it to a node.
 func sumCoreTimes(boot []byte, bound *unix.CPUSet, all map[int64]procfs.CPUStat) coreTimes {
-	id := fnv.New64a()
-	fmt.Fprint(id, string(boot), *bound)
-	t := coreTimes{id: id.Sum64(), cores: uint32(bound.Count())}
+	id := machine.CoreSetID(crc32.ChecksumIEEE(boot), crc32.ChecksumIEEE(fmt.Append(nil, *bound)))
+	t := coreTimes{id: id, cores: uint32(bound.Count())}
 	for core, s := range all {
 		if bound.IsSet(int(core)) {
 			t.idle += s.Idle + s.Iowait + s.Nice

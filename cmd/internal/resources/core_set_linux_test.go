@@ -6,6 +6,8 @@ import (
 	"github.com/prometheus/procfs"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/kringdb/kring/internal/machine"
 )
 
 func TestCoreSets(t *testing.T) {
@@ -23,4 +25,15 @@ func TestCoreSets(t *testing.T) {
 	require.Nil(t, start.since(start), "no time has passed")
 	require.Nil(t, sumCoreTimes(boot, &one, stat).since(start), "other cores")
 	require.Nil(t, sumCoreTimes([]byte("b"), &two, stat).since(start), "another machine")
+}
+
+func TestCoreSetsOfOneHostShareTheirKernel(t *testing.T) {
+	var first, second unix.CPUSet
+	first.Set(0)
+	second.Set(1)
+	kernel := func(boot string, cores *unix.CPUSet) uint32 {
+		return machine.KernelOf(sumCoreTimes([]byte(boot), cores, nil).id)
+	}
+	require.Equal(t, kernel("a", &first), kernel("a", &second))
+	require.NotEqual(t, kernel("a", &first), kernel("b", &first))
 }

@@ -50,6 +50,14 @@ type Meter struct {
 	coresPerCost, diskTimePerCost float64
 }
 
+// CoreSetID returns the ID of the node's cores; 0: not known.
+func (m *Meter) CoreSetID() uint64 {
+	if m == nil {
+		return 0
+	}
+	return m.coreSet.GetId()
+}
+
 // With returns m after a heartbeat.
 func (m *Meter) With(req *kringv1.HeartbeatRequest) *Meter {
 	delays := req.GetDelays()

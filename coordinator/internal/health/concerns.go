@@ -53,6 +53,7 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 		l.addMemberConcerns("gateway "+in.Gateways[i].ID, &in.Gateways[i])
 	}
 	l.addSharedFailureDomains(in.State.Table)
+	l.addUnnamedMachines(in)
 	l.addHeavyPartitions(in)
 	l.addBalancePaused(in)
 	l.addHeldMoves(in)

@@ -48,6 +48,7 @@ type Node struct {
 	StalledSince time.Time     // when its stalls or its full disk began
 	Unreachable  []ring.NodeID // nodes that have not answered it for long, sorted
 	StaleMap     bool          // its partition map has been outdated for long
+	Kernel       uint32        // see machine.KernelOf; 0: not known
 	SetBack      int           // copies whose epoch has been above the partition map's for long
 }
 

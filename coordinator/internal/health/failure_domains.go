@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/kringdb/kring/internal/machine"
 	"github.com/kringdb/kring/ring"
@@ -23,6 +24,48 @@ func (l *concernList) addSharedFailureDomains(t *ring.Table) {
 	for _, e := range Exposures(t, 2) {
 		l.add(e.Kind+" "+e.Name, concern.New(kinds[e.Kind], "spread the nodes over more "+e.Kind+"s; the copies then move automatically",
 			"holds too many copies: its failure would stop %d of %d partitions", e.Partitions, len(t.Partitions)))
+	}
+}
+
+// addUnnamedMachines adds a concern for each host whose failure would stop partitions, because placement takes its
+// nodes for separate machines. They run on one kernel, and have different addresses and no --machine.
+//
+// A cluster that runs on one kernel and names no machine is a trial, whose nodes stand for separate machines.
+func (l *concernList) addUnnamedMachines(in *Input) {
+	t := in.State.Table
+	byKernel, anyNamed := map[uint32][]int{}, false
+	for i := range t.Members {
+		_, named := ring.SplitZone(t.Members[i].Zone)
+		if kernel := in.Nodes[t.Members[i].Node].Kernel; named == "" && kernel != 0 {
+			byKernel[kernel] = append(byKernel[kernel], i)
+		}
+		anyNamed = anyNamed || named != ""
+	}
+	if len(byKernel) < 2 && !anyNamed {
+		return
+	}
+	resolved := machine.Resolve(t).Members
+	hosts, nodesOn := map[ring.NodeID]string{}, map[string][]string{} // a host has the name of its first node
+	for _, members := range byKernel {
+		first := &resolved[members[0]]
+		_, known := ring.SplitZone(first.Zone)
+		isElsewhere := func(i int) bool {
+			_, other := ring.SplitZone(resolved[i].Zone)
+			return other == "" || other != known
+		}
+		if !slices.ContainsFunc(members[1:], isElsewhere) {
+			continue
+		}
+		for _, i := range members {
+			hosts[resolved[i].Node] = string(first.Node)
+			nodesOn[string(first.Node)] = append(nodesOn[string(first.Node)], string(resolved[i].Node))
+		}
+	}
+	const remedy = "start these nodes with the same --machine, and spread the nodes over enough machines"
+	for _, e := range domainExposures(t, 2, "machine", hosts) {
+		l.add("machine of "+e.Name, concern.New(concern.SharedMachine, remedy,
+			"holds too many copies: its failure would stop %d of %d partitions; it runs %s",
+			e.Partitions, len(t.Partitions), strings.Join(nodesOn[e.Name], ", ")))
 	}
 }
 
