@@ -55,6 +55,9 @@ func newCapacityReport(t *ring.Table, model *capacity.Model) capacityReport {
 // and the leader's loop, each status and each scrape need a report.
 const reportLifePerNode = 5 * time.Millisecond
 
+// minReportLife is the interval at which nodes report their work. A younger report would show the same figures.
+const minReportLife = time.Second
+
 // capacityCache holds the last report. The zero value is ready, and is safe for concurrent use.
 type capacityCache struct {
 	mu      sync.Mutex
@@ -68,7 +71,7 @@ func (c *capacityCache) get(t *ring.Table, now time.Time, newModel func() *capac
 	defer c.mu.Unlock()
 	if !now.Before(c.expires) {
 		c.report = newCapacityReport(t, newModel())
-		c.expires = now.Add(time.Duration(len(t.Members)) * reportLifePerNode)
+		c.expires = now.Add(max(time.Duration(len(t.Members))*reportLifePerNode, minReportLife))
 	}
 	r := c.report
 	r.warnings = nil

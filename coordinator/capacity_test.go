@@ -59,8 +59,8 @@ func TestStatusAndMetricsShowOnlyKnownLoads(t *testing.T) {
 	require.Equal(t, map[string]float64{"busy cpu": 0.5, "busy disk": 0}, ratios)
 }
 
-func TestPollingALargeClusterReusesItsReport(t *testing.T) {
-	for nodes, want := range map[int]int{3: 100, 1000: 2} {
+func TestPollingReusesTheReport(t *testing.T) {
+	for nodes, want := range map[int]int{3: 10, 1000: 2} {
 		table := &ring.Table{Partitions: make([]ring.Partition, 1), Members: make([]ring.Member, nodes)}
 		var cache capacityCache
 		models, start := 0, time.Now()

@@ -166,10 +166,14 @@ func (n *Node) applyMap(t *ring.Table) {
 	if t.Formed() && (!t.Holds(n.self()) || t.Member(n.cfg.ID).Boot > n.cfg.Store.Identity().Boot) {
 		wake(n.missingFromMap)
 	}
-	changed, retired := changedPartitions(n.table.Load(), t), retiredSince(n.table.Load(), t)
-	if old := n.table.Load(); old == nil || old.Settings != t.Settings || !slices.Equal(old.Members, t.Members) {
+	old := n.table.Load()
+	changed := changedPartitions(old, t)
+	mayHaveRetired := changed
+	if old == nil || old.Settings != t.Settings || !slices.Equal(old.Members, t.Members) {
 		n.engine.step(&replica.Standings{Members: t.Members, Settings: t.Settings})
+		mayHaveRetired = t.Partitions
 	}
+	retired := retiredReplicas(t, mayHaveRetired)
 	t = n.persistSettings(t) // first, so that the disk has the role before it has a write of that role
 	n.fence.Set(t.Settings.Fence, n.cfg.Store.Settings().Fence)
 	uncacheHandedOver(n.cfg.Store, n.self(), n.table.Swap(t), changed)
@@ -194,13 +198,8 @@ func uncacheHandedOver(s store.Store, self ring.Replica, old *ring.Table, change
 	}
 }
 
-// retiredSince returns the in-sync replicas of t whose data directory is no longer that of a member. It may omit those that were
-// already retired in old.
-func retiredSince(old, t *ring.Table) []ring.Replica {
-	partitions := t.Partitions
-	if old != nil && slices.Equal(old.Members, t.Members) {
-		partitions = changedPartitions(old, t)
-	}
+// retiredReplicas returns the in-sync replicas of these partitions whose data directory is no longer that of a member.
+func retiredReplicas(t *ring.Table, partitions []ring.Partition) []ring.Replica {
 	current := make(map[ring.Replica]bool, len(t.Members))
 	for i := range t.Members {
 		current[t.Members[i].Replica()] = true

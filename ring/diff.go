@@ -137,5 +137,11 @@ func applyMembers(old, changed []Member, removed []NodeID) []Member {
 // Equal reports whether p and q are the same configuration under the same epoch.
 func (p *Partition) Equal(q *Partition) bool {
 	return p.ID == q.ID && p.Epoch == q.Epoch && p.Primary == q.Primary &&
-		slices.Equal(p.InSync, q.InSync) && slices.Equal(p.Joining, q.Joining) && p.SeqFloor == q.SeqFloor && p.Recovered == q.Recovered
+		sameReplicas(p.InSync, q.InSync) && sameReplicas(p.Joining, q.Joining) &&
+		p.SeqFloor == q.SeqFloor && p.Recovered == q.Recovered
+}
+
+// sameReplicas is slices.Equal. Successive maps share the lists of their unchanged partitions, which it need not read.
+func sameReplicas(a, b []Replica) bool {
+	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0] || slices.Equal(a, b))
 }

@@ -24,8 +24,16 @@ var overflowWaitReason = waitReason{"they wait for further nodes", "start the no
 func Partitions(in *Input) (problems []*kringv1.PartitionProblem, waits []*kringv1.Wait) {
 	t, stalls := in.State.Table, stallsOf(in)
 	byText := map[waitReason]*kringv1.Wait{}
+	sound := plan.ReplicasWhere(t, func(m *ring.Member) bool {
+		n := in.Nodes[m.Node]
+		return !in.View.Doubtful(m) && len(n.Stalls) == 0 && !n.Load.GetDiskFull()
+	})
+	complete := int(max(t.Settings.Replicas, t.Settings.MinInSync, 1))
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
+		if len(p.InSync) >= complete && sound.HasAll(p.InSync) {
+			continue
+		}
 		problem := problemOf(in, p, stalls[p.ID])
 		if problem == nil {
 			continue

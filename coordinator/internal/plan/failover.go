@@ -22,12 +22,12 @@ import (
 //
 // preferred may be nil.
 func Failover(t *ring.Table, v View, preferred []ring.NodeID) []*kringv1.ChangePartitionCommand {
-	living := v.liveReplicas(t)
-	counts := countPrimaries(t, v, living)
+	living := ReplicasWhere(t, func(m *ring.Member) bool { return v[m.Node].Health != Failed })
+	var counts *primaryCounts // nil until a primary is lost
 	var changes []*kringv1.ChangePartitionCommand
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
-		if !hasLostReplica(t, living, p) {
+		if living.HasAll(p.InSync) && living.HasAll(p.Joining) || !hasLostReplica(t, v, p) {
 			continue
 		}
 		next := p.Clone()
@@ -37,6 +37,9 @@ func Failover(t *ring.Table, v View, preferred []ring.NodeID) []*kringv1.ChangeP
 			owner := ring.NodeID("")
 			if i < len(preferred) {
 				owner = preferred[i]
+			}
+			if counts == nil {
+				counts = countPrimaries(t, v)
 			}
 			primary, ok := counts.choosePrimary(t, v, p, owner)
 			if !ok {
@@ -65,8 +68,8 @@ func changeCommand(p *ring.Partition, why string) *kringv1.ChangePartitionComman
 
 // hasLostReplica reports whether p has a lost in-sync replica or a joiner whose disk is gone. Joiners on failed nodes may
 // stay: they cost nothing.
-func hasLostReplica(t *ring.Table, living map[ring.Replica]bool, p *ring.Partition) bool {
-	return slices.ContainsFunc(p.InSync, func(r ring.Replica) bool { return !living[r] }) ||
+func hasLostReplica(t *ring.Table, v View, p *ring.Partition) bool {
+	return slices.ContainsFunc(p.InSync, func(r ring.Replica) bool { return v.isLost(t, r) }) ||
 		slices.ContainsFunc(p.Joining, func(r ring.Replica) bool { return !t.Holds(r) })
 }
 
@@ -125,10 +128,10 @@ type primaryCounts struct {
 }
 
 // countPrimaries counts the primaries. It omits lost ones, because Failover replaces them.
-func countPrimaries(t *ring.Table, v View, living map[ring.Replica]bool) *primaryCounts {
+func countPrimaries(t *ring.Table, v View) *primaryCounts {
 	c := &primaryCounts{counts: map[ring.NodeID]int{}, targetCounts: map[ring.NodeID]float64{}}
 	for i := range t.Partitions {
-		if r := t.Partitions[i].Primary; living[r] {
+		if r := t.Partitions[i].Primary; !v.isLost(t, r) {
 			c.counts[r.Node]++
 		}
 	}

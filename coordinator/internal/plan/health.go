@@ -51,18 +51,6 @@ func (v View) isLost(t *ring.Table, r ring.Replica) bool {
 	return !t.Holds(r) || v[r.Node].Health == Failed
 }
 
-// liveReplicas returns all replicas that are not lost. Looking up every copy of a large partition map in the result takes a
-// fifth of the time that isLost takes.
-func (v View) liveReplicas(t *ring.Table) map[ring.Replica]bool {
-	out := make(map[ring.Replica]bool, len(t.Members))
-	for i := range t.Members {
-		if m := &t.Members[i]; v[m.Node].Health != Failed {
-			out[m.Replica()] = true
-		}
-	}
-	return out
-}
-
 // AnyFailed reports whether a node has failed.
 func (v View) AnyFailed() bool {
 	for _, c := range v {
