@@ -228,8 +228,8 @@ func (d *diskStore) Stats() Stats {
 	s.FreeBytes = d.space.freeBytes()
 	if d.rlockIfOpen() == nil {
 		_, valueBytes := d.valueFiles.usage()
-		m := d.db.Metrics()
-		s.DataBytes, s.Compacting = m.DiskSpaceUsage()+uint64(valueBytes), m.Compact.NumInProgress+m.Flush.NumInProgress > 0
+		s.DataBytes, s.Compacting = d.space.dbSize.Read(d.db.Metrics)
+		s.DataBytes += uint64(valueBytes)
 		d.closeMu.RUnlock()
 	}
 	return s

@@ -53,6 +53,9 @@ func openPebbleDB(m *manifest, o Options, background *compactionPacing, space *d
 			fail(&tablerepair.Error{Path: info.Path, Err: fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, info.Path, info.Details, diskio.CorruptionAdvice)})
 		},
 	}
+	if space != nil {
+		space.dbSize.Observe(events)
+	}
 	logger := pebbleLogger{log: o.Logger, fail: fail}
 	options := &pebble.Options{
 		FS:         &pacedFS{FS: o.FS, manifest: m, pacing: background, space: space, fatal: func(err error) { logger.Fatalf("%v", err) }},

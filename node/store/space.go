@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/store/internal/dbsize"
 )
 
 // spaceRefreshInterval is how old the free space in the statistics may be.
@@ -14,6 +16,8 @@ const spaceRefreshInterval = time.Second
 // diskSpace knows how much of the disk is free. It asks the disk whenever the store has created a file or completed a
 // flush. Other goroutines read the result without a lock.
 type diskSpace struct {
+	dbSize dbsize.Meter
+
 	fs           vfs.FS
 	dir          string
 	dataDir      string // may be on another disk than dir

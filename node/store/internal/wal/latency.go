@@ -11,6 +11,9 @@ type latencies struct {
 	mu   sync.Mutex
 	ring [512]time.Duration
 	n    int
+
+	sortedAt int           // n at the last computation of p99
+	lastP99  time.Duration // its result
 }
 
 func (l *latencies) add(d time.Duration) {
@@ -23,11 +26,13 @@ func (l *latencies) add(d time.Duration) {
 // p99 returns the 99th percentile in milliseconds, and 0 before the first sync.
 func (l *latencies) p99() float64 {
 	l.mu.Lock()
-	recent := slices.Clone(l.ring[:min(l.n, len(l.ring))])
-	l.mu.Unlock()
-	if len(recent) == 0 {
-		return 0
+	defer l.mu.Unlock()
+	if n := l.n; n != l.sortedAt {
+		recent := slices.Clone(l.ring[:min(n, len(l.ring))])
+		l.mu.Unlock() // syncs must not wait for the sort
+		slices.Sort(recent)
+		l.mu.Lock()
+		l.sortedAt, l.lastP99 = n, recent[(len(recent)*99)/100]
 	}
-	slices.Sort(recent)
-	return float64(recent[(len(recent)*99)/100]) / float64(time.Millisecond)
+	return float64(l.lastP99) / float64(time.Millisecond)
 }
