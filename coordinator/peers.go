@@ -12,7 +12,6 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/internal/health"
-	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/concern"
 )
@@ -41,7 +40,7 @@ type peerStatus struct {
 
 // watchPeers checks the other coordinators until ctx ends.
 func (c *Coordinator) watchPeers(ctx context.Context) error {
-	return backoff.Every(ctx, peerCheckInterval, c.checkPeers)
+	return c.cfg.Gossip.Phase().Every(ctx, peerCheckInterval, c.checkPeers)
 }
 
 func (c *Coordinator) checkPeers(ctx context.Context) error {

@@ -20,7 +20,8 @@ const maxCoordinators = 9 // more would only make decisions slower
 // up, and removes those that have to leave. Every step follows from raft's configuration and the state, so any leader
 // continues the work. runVoterChanges waits for raft, so it has its own goroutine.
 func (c *Coordinator) runVoterChanges(ctx context.Context) {
-	ticks := time.Tick(leaderTickInterval)
+	ticks := time.NewTimer(c.cfg.Gossip.Phase().Until(leaderTickInterval))
+	defer ticks.Stop()
 	lastLogged := ""
 	for {
 		if c.leaderReady.Load() {
@@ -36,7 +37,8 @@ func (c *Coordinator) runVoterChanges(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticks:
+		case <-ticks.C:
+			ticks.Reset(c.cfg.Gossip.Phase().Until(leaderTickInterval))
 		}
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kringdb/kring/coordinator/internal/consensus"
-	"github.com/kringdb/kring/internal/backoff"
 )
 
 const removalCheckInterval = 500 * time.Millisecond
@@ -17,7 +16,7 @@ const removalCheckInterval = 500 * time.Millisecond
 // watchRemoval stops this coordinator after its removal, so that it does not pass for a valid one. It learns of the
 // removal from its own log. If it was down or cut off at that time, it learns of it from the other coordinators.
 func (c *Coordinator) watchRemoval(ctx context.Context, d *consensus.Disk) error {
-	return backoff.Every(ctx, removalCheckInterval, func(ctx context.Context) error {
+	return c.cfg.Gossip.Phase().Every(ctx, removalCheckInterval, func(ctx context.Context) error {
 		is, err := c.isRemoved(ctx)
 		switch {
 		case err != nil:

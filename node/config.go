@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/phase"
 	"github.com/kringdb/kring/node/internal/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -42,6 +43,8 @@ type Config struct {
 	Cores func() float64
 	// CoreSet measures the cores on which the process runs, since its last call. It may be nil, or return nil.
 	CoreSet func() *kringv1.CoreSet
+	// Phase aligns the node's timers with each other, and with those of gossip. The zero Phase aligns none.
+	Phase phase.Phase
 	// AuditWrites has the prefixes below which the node logs each write of a Go client. Gateways log those of their clients.
 	AuditWrites []string
 

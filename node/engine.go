@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kringdb/kring/internal/phase"
 	"github.com/kringdb/kring/internal/wallclock"
 	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/internal/feed"
@@ -51,6 +52,7 @@ type engine struct {
 	feeds feed.Server
 
 	nextTickAt      replica.Time  // guarded by mu; when the next tick is due
+	silentPeerCount int           // guarded by mu; at the last tick
 	tickRescheduled chan struct{} // capacity 1: nextTickAt has become earlier
 
 	applyReady chan struct{} // capacity 1: committed entries wait to be applied
@@ -289,15 +291,15 @@ func (e *engine) applyLoop(ctx context.Context) {
 
 // tickLoop sends ticks to the protocol: regularly, as soon as a partition may open because earlier leases have ended,
 // and when the protocol requests one.
-func (e *engine) tickLoop(ctx context.Context, every time.Duration) {
-	timer := time.NewTimer(every)
+func (e *engine) tickLoop(ctx context.Context, p phase.Phase) {
+	timer := time.NewTimer(p.Until(tickInterval))
 	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			timer.Reset(e.tick(every))
+			timer.Reset(e.tick(p))
 		case <-e.tickRescheduled:
 			e.mu.Lock()
 			timer.Reset(max(time.Duration(e.nextTickAt-e.now()), minTickInterval))
@@ -309,24 +311,36 @@ func (e *engine) tickLoop(ctx context.Context, every time.Duration) {
 const minTickInterval = 2 * time.Millisecond
 
 // tick sends one tick and returns the time until the next one.
-func (e *engine) tick(every time.Duration) time.Duration {
+func (e *engine) tick(p phase.Phase) time.Duration {
 	e.mu.Lock()
 	at := e.now()
 	for _, l := range e.links.byPeer {
 		l.reportTransit(at)
 	}
 	e.core.Step(at, &replica.Tick{})
+	every := p.Until(tickInterval)
 	if opens := e.core.OpensAt(); opens > 0 {
 		every = max(min(every, time.Duration(opens-at)), minTickInterval)
 	}
 	e.nextTickAt = at + replica.Time(every)
+	e.reportSilence()
 	e.resetSilentLinks(at)
 	e.links.closeIdle(at)
 	e.updateLogRetention()
 	answers := e.processOutput()
 	e.mu.Unlock()
 	e.deliverAnswers(answers)
-	return every
+	return min(every, p.Until(tickInterval)) // the work above must not shift the next tick
+}
+
+// reportSilence requests a heartbeat when a peer has fallen silent, because a failover waits for that report. A regular
+// heartbeat shares its instant with a tick, and may be built just before it. mu must be held.
+func (e *engine) reportSilence() {
+	silent := len(e.core.Silent())
+	if silent > e.silentPeerCount {
+		wake(e.links.node.heartbeatNow)
+	}
+	e.silentPeerCount = silent
 }
 
 // updateLogRetention makes the store keep more of the log while a replica or a backup may need it. mu must be held.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/phase"
 	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/internal/replica"
@@ -41,7 +42,7 @@ func newExpiryDelay() prometheus.Histogram {
 }
 
 // expireLoop looks for expired keys until ctx ends. An error comes from the store.
-func (e *engine) expireLoop(ctx context.Context) error {
+func (e *engine) expireLoop(ctx context.Context, p phase.Phase) error {
 	timer := time.NewTimer(expiryIdleInterval)
 	defer timer.Stop()
 	delays := make(map[ring.PartitionID]time.Duration)
@@ -63,7 +64,7 @@ func (e *engine) expireLoop(ctx context.Context) error {
 		if idle < expiryRoundsUntilIdle {
 			timer.Reset(expiryBusyInterval)
 		} else {
-			timer.Reset(expiryIdleInterval)
+			timer.Reset(p.Until(expiryIdleInterval))
 		}
 	}
 }

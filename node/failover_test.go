@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -327,4 +328,21 @@ func TestSilentPeersAreNamed(t *testing.T) {
 	await.Until(t, "n3 is named by both", named("n3"))
 	c.start(c.members[2])
 	await.Until(t, "no node is named", named())
+}
+
+func TestVirtualSilenceIsReportedAtOnce(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		v := unstartedVirtual(t)
+		v.configure = func(cfg *Config) { cfg.HeartbeatEvery = time.Hour }
+		v.startAll(3, small)
+		v.healthy()
+		v.fabric.isolate("n3", true)
+		<-time.After(DefaultConfig().SilentAfter + 2*tickInterval)
+		report := v.coordinator.beat("n1")
+		require.Equal(t, []string{"n3"}, report.GetSilentPeers())
+		require.Empty(t, report.GetRefusingPeers())
+		<-time.After(time.Second)
+		require.Same(t, report, v.coordinator.beat("n1"), "a lasting silence needs no further heartbeat")
+		v.fabric.isolate("n3", false)
+	})
 }

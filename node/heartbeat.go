@@ -28,13 +28,15 @@ type lastHeartbeat struct {
 // heartbeatLoop regularly tells the coordinators that this node is alive and how loaded it is. It continues if no
 // coordinator answers.
 func (n *Node) heartbeatLoop(ctx context.Context) {
-	ticks := time.Tick(n.cfg.HeartbeatEvery)
+	ticks := time.NewTimer(n.cfg.Phase.Until(n.cfg.HeartbeatEvery))
+	defer ticks.Stop()
 	last := lastHeartbeat{at: time.Now()}
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticks:
+		case <-ticks.C:
+			ticks.Reset(n.cfg.Phase.Until(n.cfg.HeartbeatEvery))
 		case <-n.heartbeatNow: // a heartbeat is due at once
 		}
 		n.Ready() // records the moment even if nothing asks at /readyz

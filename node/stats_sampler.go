@@ -10,6 +10,10 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
+// coresCheckInterval is how soon a node notices a new CPU quota. Quotas rarely change, and reading them takes a pass
+// over all mounts.
+const coresCheckInterval = 10 * time.Second
+
 // statsSampler measures the store and the CPU quota, and updates what depends on them: the accounts of moves, and the pacer.
 // Measuring waits while Pebble syncs its manifest. Heartbeats therefore only copy the last result, so that a slow disk
 // does not delay the message that reports it.
@@ -17,9 +21,10 @@ type statsSampler struct {
 	node       *Node
 	lastSample atomic.Pointer[statsSample]
 
-	cores          float64
-	coreSet        *kringv1.CoreSet
-	coresCheckedAt time.Time
+	cores             float64
+	coreSet           *kringv1.CoreSet
+	coresCheckedAt    time.Time
+	coreSetMeasuredAt time.Time
 }
 
 type statsSample struct {
@@ -30,12 +35,14 @@ type statsSample struct {
 
 // run updates as often as the node sends heartbeats, until ctx ends.
 func (ss *statsSampler) run(ctx context.Context) {
-	ticks := time.Tick(ss.node.cfg.HeartbeatEvery)
+	ticks := time.NewTimer(ss.node.cfg.Phase.Until(ss.node.cfg.HeartbeatEvery))
+	defer ticks.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticks:
+		case <-ticks.C:
+			ticks.Reset(ss.node.cfg.Phase.Until(ss.node.cfg.HeartbeatEvery))
 			ss.update(time.Now())
 		}
 	}
@@ -44,12 +51,12 @@ func (ss *statsSampler) run(ctx context.Context) {
 // update takes a sample and acts on it. Calls must not overlap.
 func (ss *statsSampler) update(now time.Time) {
 	n := ss.node
-	if now.Sub(ss.coresCheckedAt) >= delayReportInterval {
+	if now.Sub(ss.coresCheckedAt) >= coresCheckInterval {
 		ss.cores, ss.coresCheckedAt = usableCores(n.cfg.Cores), now
 		n.pacer.SetCores(ss.cores)
-		if n.cfg.CoreSet != nil {
-			ss.coreSet = n.cfg.CoreSet()
-		}
+	}
+	if n.cfg.CoreSet != nil && now.Sub(ss.coreSetMeasuredAt) >= delayReportInterval {
+		ss.coreSet, ss.coreSetMeasuredAt = n.cfg.CoreSet(), now
 	}
 	stats := n.cfg.Store.Stats()
 	ss.lastSample.Store(&statsSample{Stats: stats, cores: ss.cores, coreSet: ss.coreSet})

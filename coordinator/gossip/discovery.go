@@ -19,7 +19,11 @@ func isLiveCoordinator(m Member) bool { return m.Role == RoleCoordinator && m.Al
 // It also calls members that seem dead, because they may only have been cut off.
 func (g *Gossip) runDiscovery(ctx context.Context) {
 	began := time.Now()
-	for backoff.Sleep(ctx, max(minRejoinInterval, time.Duration(g.list.Load().NumMembers())*discoveryIntervalPerMember)) && !g.closed.Load() {
+	pause := func() time.Duration {
+		interval := max(minRejoinInterval, time.Duration(g.list.Load().NumMembers())*discoveryIntervalPerMember)
+		return g.phase.Until(interval)
+	}
+	for backoff.Sleep(ctx, pause()) && !g.closed.Load() {
 		members := g.Members()
 		newcomer := g.config.Role == RoleCoordinator && g.ClusterID() != "" && time.Since(began) < exchangeInterval
 		if address := pickSyncPeer(members, g.Addr(), newcomer); address != "" {

@@ -133,7 +133,8 @@ func filterOrAll(instances []Member, good func(Member) bool) []Member {
 func (g *Gossip) runDuplicateProbes(ctx context.Context) {
 	changes := g.Subscribe()
 	defer changes.Close()
-	ticks := time.Tick(duplicateProbeInterval)
+	ticks := time.NewTimer(g.phase.Until(duplicateProbeInterval))
+	defer ticks.Stop()
 	for {
 		if duplicates := g.view.duplicateInstances(); len(duplicates) > 0 {
 			g.view.applyProbeResults(g.BootID(), time.Now(), duplicates, g.probeInstances(duplicates))
@@ -142,7 +143,8 @@ func (g *Gossip) runDuplicateProbes(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changes.C:
-		case <-ticks:
+		case <-ticks.C:
+			ticks.Reset(g.phase.Until(duplicateProbeInterval))
 		}
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/phase"
 	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -31,6 +32,7 @@ type Gossip struct {
 	config  Config
 	logger  *slog.Logger
 	view    *view
+	phase   phase.Phase
 	keyring *memberlist.Keyring // nil: gossip is not encrypted
 	// list, bootID and address change together, in open. address is read once there: every update changes the result of
 	// LocalNode under memberlist's lock.
@@ -105,6 +107,7 @@ func New(config Config) (*Gossip, error) {
 	if err := g.startMemberlist(advertise); err != nil {
 		return nil, errors.Join(err, g.Close())
 	}
+	g.phase = phase.Now() // memberlist has just started its tickers
 	g.config.pinBoundPort(g.Addr())
 	g.previousAddresses, g.joinReplies.replies = g.loadAddresses(), map[string]map[string]clusterReply{}
 	return g, nil
@@ -137,6 +140,9 @@ func (g *Gossip) startMemberlist(advertise netip.AddrPort) error {
 	g.address.Store(&address)
 	return nil
 }
+
+// Phase returns the phase of gossip's timers. They are a member's most frequent ones, so its other timers follow them.
+func (g *Gossip) Phase() phase.Phase { return g.phase }
 
 // ClusterName returns the cluster's name, which is also the gossip label.
 func (g *Gossip) ClusterName() string { return g.config.ClusterName }

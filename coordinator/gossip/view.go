@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,6 +17,7 @@ type view struct {
 
 	mu                    sync.Mutex // never held during a call to memberlist
 	instances             map[string]Member
+	sortedMembers         []Member // the result of members; nil: it has changed
 	subscribers           map[*Subscription]struct{}
 	meta                  []byte               // this process's encoded metadata
 	clusterDigest         uint64               // digest of the ID of this process's cluster; 0: it belongs to none yet
@@ -66,7 +68,10 @@ func (v *view) subscribe() *Subscription {
 func (v *view) members() []Member {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return membersFromInstances(v.instances, v.clusterDigest)
+	if v.sortedMembers == nil {
+		v.sortedMembers = membersFromInstances(v.instances, v.clusterDigest)
+	}
+	return slices.Clone(v.sortedMembers)
 }
 
 // member returns one member. It costs less than members, for callers that look up one member often.
@@ -121,6 +126,7 @@ func (v *view) recordMember(n *memberlist.Node, alive bool) {
 
 // notifySubscribers tells all subscribers that the members have changed. Called with mu held.
 func (v *view) notifySubscribers() {
+	v.sortedMembers = nil
 	for s := range v.subscribers {
 		select {
 		case s.c <- struct{}{}:

@@ -118,7 +118,7 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 	config.Weight = cmp.Or(n.config.Weight, config.Weight)
 	config.CheckEvery = cmp.Or(n.config.CheckInterval, config.CheckEvery)
 	config.Joined, config.Concerns, config.Cores = n.onJoined, n.concerns, resources.Cores
-	config.CoreSet = new(resources.CoreSetMeter).Measure
+	config.CoreSet, config.Phase = new(resources.CoreSetMeter).Measure, n.member.gossip.Phase()
 	config.Listener, config.AdvertiseAddress, config.DialOptions = listener, n.address,
 		n.config.Security.DialOptions(identity.Coordinator, identity.Node)
 	config.ServerOptions = n.config.Security.ServerOptions()

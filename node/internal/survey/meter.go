@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/phase"
 	"github.com/kringdb/kring/internal/traffic"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -94,14 +95,15 @@ func (m *Meter) Load() (load uint64) {
 }
 
 // Run keeps the readings for Busiest until ctx ends.
-func (m *Meter) Run(ctx context.Context) {
-	ticker := time.NewTicker(readingInterval)
+func (m *Meter) Run(ctx context.Context, p phase.Phase) {
+	ticker := time.NewTimer(p.Until(readingInterval))
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
+			ticker.Reset(p.Until(readingInterval))
 			m.addReading(timedCounts{time.Now(), m.Read()})
 		}
 	}
