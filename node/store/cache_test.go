@@ -126,7 +126,7 @@ func TestUncacheFreesOnlyItsPartition(t *testing.T) {
 			writeAsPrimary(t, h, p, storetest.Put(2, 1, "staged", "1"))
 		}
 		h.Uncache(0)
-		synctest.Wait()
+		<-time.After(3 * time.Second) // half of the cache goes after 2 s
 		require.NoError(t, h.Flush())
 		for p := range ring.PartitionID(2) {
 			for _, key := range []string{"flushed", "staged"} {
@@ -137,6 +137,38 @@ func TestUncacheFreesOnlyItsPartition(t *testing.T) {
 				require.EqualValues(t, p, h.Stats().CacheHits-before, "%s of partition %d", key, p)
 			}
 		}
+	})
+}
+
+// A purge passes over the whole cache, so it waits the longer the less it would free.
+func TestHandoversShareAPurge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 40
+		h := cachedStore(t, 1<<20)
+		for p := range ring.PartitionID(partitions) {
+			writeAsPrimary(t, h, p, storetest.Put(1, 1, "key", "1"))
+		}
+		require.NoError(t, h.Flush())
+		cached := func() (count int) {
+			for p := range ring.PartitionID(partitions) {
+				if _, _, _, known := h.InMemory(p, []byte("key"), true); known {
+					count++
+				}
+			}
+			return count
+		}
+		passes := 0
+		for p := range ring.PartitionID(partitions / 2) {
+			before := cached()
+			h.Uncache(p)
+			<-time.After(500 * time.Millisecond)
+			if cached() < before {
+				passes++
+			}
+		}
+		require.Equal(t, 2, passes)
+		<-time.After(time.Minute)
+		require.Equal(t, partitions/2, cached())
 	})
 }
 
