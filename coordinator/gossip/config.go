@@ -63,12 +63,12 @@ const (
 	maxNameBytes    = 128 // limit for an ID and for the cluster's name
 )
 
-// With these settings, gossip detected the death of one of five members in 1.2 s and tolerated pauses of 1 s. Several
-// deaths at once take far longer to detect: there the heartbeats decide.
+// A failover does not wait for gossip, because the other nodes report a silent one sooner. So probes can be patient: a
+// saturated node answers after over 100 ms, and each probe that it misses costs it further probes and a refutation.
 const (
-	probeInterval              = 200 * time.Millisecond
-	probeTimeout               = 100 * time.Millisecond
-	gossipInterval             = 50 * time.Millisecond
+	probeInterval              = 400 * time.Millisecond
+	probeTimeout               = 200 * time.Millisecond
+	gossipInterval             = 100 * time.Millisecond
 	suspicionMult              = 4
 	suspicionMaxMult           = 3
 	streamTimeout              = 2 * time.Second        // limits one state exchange over TCP
