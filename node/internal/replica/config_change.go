@@ -224,10 +224,10 @@ func (c *Core) commitsAwaitJoiner(m *member) bool {
 	return c.now < m.awaitedUntil && c.isReachable(m.peer)
 }
 
-// isSilent reports whether q has answered nothing for Config.SilentAfter while this node was awake. Every connected peer
+// isSilent reports whether q has answered nothing for its silenceLimit while this node was awake. Every connected peer
 // gets beacons, so several answers are due from it in that time.
 func (c *Core) isSilent(q *peer) bool {
-	return c.now-max(q.lastAliveAt(), c.awakeSince) > Time(c.cfg.SilentAfter)
+	return c.now-max(q.lastAliveAt(), c.awakeSince) > q.answerDelay.silenceLimit(c.cfg.SilentAfter)
 }
 
 // blockedReason returns why nothing can be committed until an operator or another node acts. The reason is a member that

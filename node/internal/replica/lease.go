@@ -160,6 +160,7 @@ func (c *Core) receiveBeaconAck(q *peer, a *BeaconAck) {
 	}
 	q.ackedBeaconSentAt = max(q.ackedBeaconSentAt, sent.sentAt)
 	q.delays.minRTT = shorterRTT(q.delays.minRTT, max(c.now-sent.sentAt, 1))
+	q.answerDelay.record(max(c.now-sent.sentAt, 1))
 	if sent.entries == nil {
 		return
 	}

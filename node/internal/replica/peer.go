@@ -23,6 +23,7 @@ type peer struct {
 	sidelined          bool        // standing.Aside()
 	leaving            bool        // its last beacon said so
 	delays             peerDelays
+	answerDelay        answerDelay
 	transit            Transit
 	// Updated each tick: the longest time for which a partition has waited for its turn on the link.
 	queueDelay Time

@@ -5,31 +5,33 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/kringdb/kring/ring"
 )
 
-// TestReconnectsDoNotHideSilence checks that a peer is silent if it accepts connections but answers nothing, however
-// often it is reconnected.
-func TestReconnectsDoNotHideSilence(t *testing.T) {
-	r := opened(t)
-	r.pass(time.Second)
-	n1, n3 := r.nodes[0].core, r.nodes[2]
-	reconnect := func() {
-		n1.Step(r.now, &PeerDown{Peer: n3.replica})
-		n1.Step(r.now, &PeerUp{Peer: n3.replica, Boot: n3.boot})
+func TestOnlyABusyPeerMayPauseForLonger(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		shortest, usual, last time.Duration
+		pause                 time.Duration // in addition to SilentAfter
+		removed               bool
+	}{
+		"a prompt peer":             {ms, 10 * ms, 10 * ms, 100 * ms, true},
+		"a distant one":             {200 * ms, 205 * ms, 205 * ms, 100 * ms, true},
+		"one that has paused once":  {ms, ms, 400 * ms, 100 * ms, true},
+		"a busy one":                {ms, 200 * ms, 200 * ms, 100 * ms, false},
+		"a busy one that has ended": {ms, 900 * ms, 900 * ms, 850 * ms, true},
+	} {
+		r := opened(t)
+		primary := r.nodes[0]
+		primary.core.cfg.MinInSync = 2
+		delay := &primary.core.peers[r.nodes[2].replica].answerDelay
+		*delay = answerDelay{}
+		delay.record(Time(c.shortest))
+		for range 50 {
+			delay.record(Time(c.usual))
+		}
+		delay.record(Time(c.last))
+		r.cut["n3→n1"] = true
+		r.pass(primary.core.cfg.SilentAfter + c.pause)
+		require.Equal(t, c.removed, len(primary.changes) > 0, name)
 	}
-	reconnect()
-	r.pass(200 * time.Millisecond)
-	require.Empty(t, n1.Silent(), "a connection that breaks once says nothing")
-	r.isolate("n3")
-	for range 10 {
-		reconnect()
-		r.pass(200 * time.Millisecond)
-	}
-	require.Equal(t, []ring.NodeID{"n3"}, n1.Silent())
-	clear(r.cut)
-	reconnect()
-	r.pass(time.Second)
-	require.Empty(t, n1.Silent())
 }
