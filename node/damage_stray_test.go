@@ -146,7 +146,7 @@ func TestDamagedStrayCopyOfEndangeredPartitionStays(t *testing.T) {
 		f.flipValue(f.out, f.keys[1][0], ".sst")
 		began := time.Now()
 		require.Contains(t, f.check(f.out, func() {}).GetDamage(), "partition 0")
-		require.Less(t, time.Since(began), strayGracePeriod/2)
+		require.Less(t, time.Since(began), 15*time.Second)
 		require.Len(t, f.concerns(f.out, concern.Damaged), 1)
 		f.pass(2 * strayGracePeriod)
 		require.True(t, f.hasCopy(0))

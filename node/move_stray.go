@@ -19,9 +19,11 @@ import (
 // copies for strayGracePeriod. These must be on nodes that are up, according to the newest partition map. After that, this node
 // can only get a full copy again. A stray copy in a damaged table goes sooner (DropDamaged).
 const (
-	strayCheckInterval      = 5 * time.Second
-	strayGracePeriod        = 30 * time.Second // a new epoch restarts it
-	maxHeartbeatResponseAge = 5 * time.Second  // after so long without an answer to a heartbeat, the map may be old
+	strayCheckInterval = 5 * time.Second
+	// Longer than the coordinators need to find that the other copies have failed. It is no longer, because compactions
+	// would rewrite the copy meanwhile. A new epoch restarts it.
+	strayGracePeriod        = 10 * time.Second
+	maxHeartbeatResponseAge = 5 * time.Second // after so long without an answer to a heartbeat, the map may be old
 )
 
 // heartbeatResponse is the coordinators' answer to the newest heartbeat.
