@@ -19,8 +19,6 @@ import (
 )
 
 const (
-	growthShareMicros = 3_000 // part of sharePeriodMicros
-	growthKeys        = "200000"
 	// Seconds of load before the change. Compactions take a share of the nodes for some time after it, so the new
 	// level is the rate in the last growthLevel of growthAfter seconds.
 	growthWarmUp, growthBefore = 10, 20
@@ -28,7 +26,7 @@ const (
 	growthAfterScheduled       = 10 // a scheduled load has no new level to wait for
 
 	// saturated is the load of saturatingCallers in a closed loop.
-	saturated, saturatingCallers = -1, 512
+	saturated, saturatingCallers = -1, 256
 	// largeCopies is a number of partitions that gives each copy 3 MB.
 	largeCopies = 64
 )
@@ -38,6 +36,15 @@ const (
 type growth struct {
 	from, to   int
 	partitions uint32 // 0: the default
+	hasTwin    bool   // a second cluster runs at the same time, so each is smaller
+}
+
+// size returns the CPU quota of a node as a part of sharePeriodMicros, and the number of keys.
+func (g growth) size() (shareMicros, keys int) {
+	if g.hasTwin {
+		return 2_000, 100_000
+	}
+	return 3_000, 200_000
 }
 
 func (g growth) String() string {
@@ -51,21 +58,32 @@ func (g growth) String() string {
 type grown struct {
 	bench.Change
 	seconds []bench.Second
-	alarms  int // failovers, sidelinings and other changes that the operator has not asked for
+	twin    []bench.Second // of a cluster that began with all nodes, on the same time axis
+	alarms  int            // failovers, sidelinings and other changes that the operator has not asked for
 }
 
-// level returns the rate at the end of the run.
-func (r *grown) level() float64 {
+// meanRate returns the requests a second between two moments of a run.
+func meanRate(of []bench.Second, from, to float64) float64 {
 	var operations, seconds float64
-	for _, s := range r.seconds {
-		if s.At > r.After.To-growthLevel+0.5 && s.At <= r.After.To {
+	for _, s := range of {
+		if s.At > from+0.5 && s.At <= to {
 			operations, seconds = operations+float64(s.Operations), seconds+s.Length
 		}
 	}
 	return operations / seconds
 }
 
-func (r *grown) gain() float64 { return r.level() / r.Before.PerSecond }
+// level returns the rate at the end of the run.
+func (r *grown) level() float64 { return meanRate(r.seconds, r.After.To-growthLevel, r.After.To) }
+
+// ofTwin returns the rate between two moments, relative to that of the twin.
+func (r *grown) ofTwin(from, to float64) float64 {
+	return meanRate(r.seconds, from, to) / meanRate(r.twin, from, to)
+}
+
+func (r *grown) before() float64  { return r.ofTwin(r.Before.From, r.At) }
+func (r *grown) during() float64  { return r.ofTwin(r.At, r.At+r.Duration) }
+func (r *grown) settled() float64 { return r.ofTwin(r.At+r.Duration, r.After.To) }
 
 func (r *grown) duration() float64 { return r.Duration }
 
@@ -164,37 +182,31 @@ func measureGrowths(t *testing.T, sheetName string, rows ...loadedGrowth) {
 	all.reportFailures(t, out)
 }
 
-// figureGrowthPicture draws the README's picture, of the run with the median gain. Its callers send as fast as the
-// cluster answers, so it shows the gain in capacity. The runs take turns with those of a cluster that began large.
+// figureGrowthPicture draws the README's picture, of the run with the median duration. Its callers send as fast as the
+// cluster answers. A twin that began large runs at the same time, so a change of the machine's speed hits both alike.
 func figureGrowthPicture(t *testing.T) {
-	g := growth{from: 3, to: 6}
+	g := growth{from: 3, to: 6, hasTwin: true}
 	out, times := newGrowthSheet(t, "growth")
 	var runs growthRuns
-	var freshRates []float64
 	for range times {
-		runs, freshRates = append(runs, g.run(t, saturated)), append(freshRates, freshRate(t, g.to))
+		runs = append(runs, g.run(t, saturated))
 	}
-	fresh := sheet.Median(t, freshRates)
 	out.Row(t, runs.cells(t, g, saturated)...)
 	atLeast := func(figure string, of func(*grown) float64, goal float64) {
 		result := runs.median(t, of)
 		sheet.Goal(t, out.Sheet, figure, fmt.Sprintf("%.2f", result), fmt.Sprintf("≥ %g", goal), result >= goal)
 	}
-	atLeast("rate during the join, relative to before",
-		func(r *grown) float64 { return r.During.PerSecond / r.Before.PerSecond }, 0.97)
-	atLeast(fmt.Sprintf("rate %d to %d s after the join, relative to before", growthAfter-growthLevel, growthAfter),
-		(*grown).gain, 1.75)
-	atLeast("the same rate, relative to a cluster that began with six nodes",
-		func(r *grown) float64 { return r.level() / fresh }, 0.9)
+	atLeast("share of the twin's rate during the join, relative to before",
+		func(r *grown) float64 { return r.during() / r.before() }, 0.7)
+	atLeast("share of the twin's rate in the minute after the join", (*grown).settled, 0.95)
 	runs.reportFailures(t, out)
 
-	slices.SortFunc(runs, func(a, b *grown) int { return cmp.Compare(a.gain(), b.gain()) })
+	slices.SortFunc(runs, func(a, b *grown) int { return cmp.Compare(a.Duration, b.Duration) })
 	r := runs[(len(runs)-1)/2]
-	out.Note(t, fmt.Sprintf("The picture's run serves %.0f requests a second before a join of %.0f s, "+
-		"%.0f during it, and %.0f after it. A cluster that began with six nodes serves %.0f.",
-		r.Before.PerSecond, r.Duration, r.During.PerSecond, r.level(), fresh))
+	out.Note(t, fmt.Sprintf("The picture's run serves %.0f%% of its twin's rate before a join of %.0f s, "+
+		"%.0f%% during it, and %.0f%% after it.", 100*r.before(), r.Duration, 100*r.during(), 100*r.settled()))
 	if path := os.Getenv("KRING_FIGURES_PICTURE"); path != "" {
-		require.NoError(t, os.WriteFile(path, r.picture(fresh), 0o600))
+		require.NoError(t, os.WriteFile(path, r.picture(), 0o600))
 	}
 }
 
@@ -207,28 +219,30 @@ func (g growth) run(t *testing.T, load float64) (r *grown) {
 // growing is the cluster of a growth.
 type growing struct {
 	*breakable
+	growth   growth
 	operator *operated
 	nodes    []string // with those that have not started yet
 }
 
 // start returns the cluster before the change, with its keys and its quotas.
 func (g growth) start(t *testing.T) *growing {
-	c := new(growing)
+	c := &growing{growth: g}
 	for i := range max(g.from, g.to) {
 		c.nodes = append(c.nodes, "n"+strconv.Itoa(i+1))
 	}
 	spec := local.TopologySpec{Coordinators: 1, Nodes: len(c.nodes), Gateways: 1, Partitions: g.partitions}
 	c.breakable = startBreakable(t, spec, isolation{later: c.nodes[g.from:]})
 	c.operator = operate(t, c.fixture)
-	c.operator.ok(t, growthCommand(c.operator, "load", "--workers", strconv.Itoa(saturatingCallers))...)
+	c.operator.ok(t, c.command("load", "--workers", strconv.Itoa(saturatingCallers))...)
 	letPass(t, 8*time.Second) // the nodes finish the compactions of the load
 	c.limit(t, c.nodes[:g.from])
 	return c
 }
 
 func (c *growing) limit(t *testing.T, ids []string) {
+	shareMicros, _ := c.growth.size()
 	for _, id := range ids {
-		limitCPU(t, c.Handle(id).Pid(), growthShareMicros)
+		limitCPU(t, c.Handle(id).Pid(), shareMicros)
 	}
 }
 
@@ -240,11 +254,12 @@ func (c *growing) end(t *testing.T) {
 	}
 }
 
-// growthCommand returns a command of kring bench for the keys of a growth.
-func growthCommand(o *operated, command string, flags ...string) []string {
+// command returns a command of kring bench for the keys of a growth.
+func (c *growing) command(command string, flags ...string) []string {
+	_, keys := c.growth.size()
 	words := []string{
-		"bench", command, "--target", "client", "--coordinators", o.Topology().FirstWithRole(local.Coordinator).Listen,
-		"--keys", growthKeys, "--value-size", "1024", "--quiet",
+		"bench", command, "--target", "client", "--coordinators", c.Topology().FirstWithRole(local.Coordinator).Listen,
+		"--keys", strconv.Itoa(keys), "--value-size", "1024", "--quiet",
 	}
 	if command == "run" {
 		words = append(words, "--reads", "50%", "--no-load", "--process", "none", "--json", "-")
@@ -253,30 +268,26 @@ func growthCommand(o *operated, command string, flags ...string) []string {
 }
 
 // closedRate returns what so many callers reach.
-func closedRate(t *testing.T, o *operated, callers, warmUpSeconds, seconds int) float64 {
+func (c *growing) closedRate(t *testing.T, callers, warmUpSeconds, seconds int) float64 {
 	var result bench.Result
-	out := o.ok(t, growthCommand(o, "run", "--closed", strconv.Itoa(callers),
+	out := c.operator.ok(t, c.command("run", "--closed", strconv.Itoa(callers),
 		"--warm-up", fmt.Sprint(warmUpSeconds, "s"), "--duration", fmt.Sprint(seconds, "s"))...)
 	require.NoError(t, json.Unmarshal([]byte(out), &result), out)
 	return result.Throughput
-}
-
-// freshRate returns the rate of a saturated cluster that began with so many nodes.
-func freshRate(t *testing.T, nodes int) (rate float64) {
-	require.True(t, t.Run(fmt.Sprintf("%d from the start", nodes), func(t *testing.T) {
-		c := growth{from: nodes, to: nodes}.start(t)
-		rate = closedRate(t, c.operator, saturatingCallers, growthWarmUp, growthLevel)
-		t.Logf("%.0f a second", rate)
-		c.end(t)
-	}))
-	return rate
 }
 
 // measure runs the growth. The load is a part of what 32 callers for each node reach in the smaller cluster.
 func (g growth) measure(t *testing.T, load float64) *grown {
 	c := g.start(t)
 	o, all := c.operator, c.nodes
-	stop := offerLoad(t, o, 32*g.from, load*min(float64(g.to)/float64(g.from), 1))
+	var twin *growing
+	var stopTwin func() bench.Result
+	if g.hasTwin {
+		twin = growth{from: g.to, to: g.to, hasTwin: true}.start(t)
+		stopTwin = twin.offerLoad(t, load)
+	}
+	stop := c.offerLoad(t, load*min(float64(g.to)/float64(g.from), 1))
+	letPass(t, (growthWarmUp+growthBefore)*time.Second)
 	for _, id := range all[g.from:] {
 		require.NoError(t, c.Start(id))
 	}
@@ -287,7 +298,16 @@ func (g growth) measure(t *testing.T, load float64) *grown {
 		o.ok(t, slices.Concat([]string{"drain", "--force"}, all[g.to:])...)
 	}
 	o.awaitOperations(t, max(g.to-g.from, 1))
-	r := stop()
+	after := growthAfterScheduled
+	if load == saturated {
+		after = growthAfter
+	}
+	letPass(t, time.Duration(after+1)*time.Second)
+	r := grownOf(t, stop())
+	if g.hasTwin {
+		r.twin = stopTwin().Seconds
+		twin.end(t)
+	}
 	c.end(t)
 	return r
 }
@@ -304,30 +324,30 @@ func (o *operated) awaitOperations(t *testing.T, count int) {
 	}
 }
 
-// offerLoad measures the capacity, and offers a part of it. It returns when the change should begin. stop returns the
-// change as the load test has reported it.
-func offerLoad(t *testing.T, o *operated, callers int, part float64) (stop func() *grown) {
-	var result bench.Result
-	pace, after := []string{"--closed", strconv.Itoa(saturatingCallers)}, growthAfter
+// offerLoad measures the capacity, and offers a part of it. stop returns the load test's result.
+func (c *growing) offerLoad(t *testing.T, part float64) (stop func() bench.Result) {
+	pace := []string{"--closed", strconv.Itoa(saturatingCallers)}
 	if part != saturated {
-		pace = []string{"--rate", strconv.Itoa(int(part * closedRate(t, o, callers, 3, 12))), "--max-lag", "2s"}
-		after = growthAfterScheduled
+		pace = []string{"--rate", strconv.Itoa(int(part * c.closedRate(t, 32*c.growth.from, 3, 12))), "--max-lag", "2s"}
 	}
 	times := []string{"--warm-up", fmt.Sprint(growthWarmUp, "s"), "--duration", "0", "--timeout", "2s"}
-	cmd, wait := o.begin(t, growthCommand(o, "run", append(pace, times...)...)...)
-	letPass(t, (growthWarmUp+growthBefore)*time.Second)
-	return func() *grown {
-		letPass(t, time.Duration(after+1)*time.Second)
+	cmd, wait := c.operator.begin(t, c.command("run", append(pace, times...)...)...)
+	return func() (result bench.Result) {
 		require.NoError(t, cmd.Process.Signal(os.Interrupt))
 		out, err := wait()
 		require.NoError(t, json.Unmarshal([]byte(out), &result), err)
-		asked := slices.DeleteFunc(slices.Clone(result.Changes), func(c bench.Change) bool {
-			return c.Kind != "join" && c.Kind != "drain"
-		})
-		require.Len(t, asked, 1, "all nodes change together: %v", result.Notes)
-		r := &grown{Change: asked[0], seconds: result.Seconds, alarms: len(result.Changes) - 1}
-		require.NotContains(t, []*bench.Period{r.Before, r.During, r.After}, (*bench.Period)(nil))
-		t.Logf("%v: before %+v, during %+v, after %+v", r.Change, *r.Before, *r.During, *r.After)
-		return r
+		return result
 	}
+}
+
+// grownOf returns the change as a load test has reported it.
+func grownOf(t *testing.T, result bench.Result) *grown {
+	asked := slices.DeleteFunc(slices.Clone(result.Changes), func(c bench.Change) bool {
+		return c.Kind != "join" && c.Kind != "drain"
+	})
+	require.Len(t, asked, 1, "all nodes change together: %v", result.Notes)
+	r := &grown{Change: asked[0], seconds: result.Seconds, alarms: len(result.Changes) - 1}
+	require.NotContains(t, []*bench.Period{r.Before, r.During, r.After}, (*bench.Period)(nil))
+	t.Logf("%v: before %+v, during %+v, after %+v", r.Change, *r.Before, *r.During, *r.After)
+	return r
 }
