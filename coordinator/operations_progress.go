@@ -71,7 +71,7 @@ func (c *Coordinator) clusterForPreview(s *state.State, now time.Time) (*preview
 		Capacity: c.heartbeats.capacityModel(s.Table, c.copySizes.lastSample(), now),
 		EstimateDuration: func(in plan.Input, moves []plan.Move, cpuShare func(ring.NodeID) float64) time.Duration {
 			in.Rebalance = limits
-			return c.moves.LeastDuration(&in, moves, movecost.OverheadBytes, cpuShare)
+			return c.moves.EstimateDuration(&in, moves, movecost.OverheadBytes, cpuShare)
 		},
 	}, nil
 }

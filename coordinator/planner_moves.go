@@ -53,7 +53,7 @@ func (m *metrics) addMoveMetrics(moves *plan.Moves) {
 		func(r *kringv1.GetRebalanceResponse) float64 { return float64(r.GetBytesPerSecond()) })
 	gauge("moves_guard_share", "Share of the rate at which copies may move that the guard leaves: 1 is all of it.",
 		func(r *kringv1.GetRebalanceResponse) float64 { return r.GetGuardShare() })
-	gauge("moves_guard_p99_seconds", "What clients may wait before moves slow down; 0: the guard is off, or knows too little.",
+	gauge("moves_guard_p99_seconds", "What clients may wait before moves slow down; 0: no limit is in force.",
 		func(r *kringv1.GetRebalanceResponse) float64 { return float64(r.GetGuardP99Micros()) * micros })
 	m.scrapeCollectors = append(m.scrapeCollectors, newClientsCollector(moves))
 }

@@ -29,6 +29,7 @@ func (l *leader) planMoves(now time.Time) error {
 		return err
 	}
 	changes, leads, counts := l.planner.Steps()
+	l.moves.SetFutureFollowers(l.planner.FutureFollowers())
 	if took > 0 {
 		l.cfg.Logger.Debug("planned where copies go", "took", took, "under_way", counts.UnderWay, "to_come", counts.Begun+counts.Waiting,
 			"held", counts.Held)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,7 +37,8 @@ type delayReporter struct {
 	cpuAtLastReport   time.Duration // CPU time of the process
 	hadBackgroundWork bool          // each report resets it
 
-	minRTTs peerRTTs
+	minRTTsMu sync.Mutex // held to modify minRTTs, and by other goroutines to read it
+	minRTTs   peerRTTs
 }
 
 // peerRTTs holds the shortest round trip to each member since this node's start. The coordinators derive the distances between
@@ -92,7 +94,9 @@ func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine,
 	losses := e.takePacketLossRates()
 	reports, known := kernelReportsDuplicates()
 	d.omitsDuplicateReports.Store(known && !reports)
+	d.minRTTsMu.Lock()
 	d.minRTTs = d.minRTTs.updated(t, peers)
+	d.minRTTsMu.Unlock()
 	cpu, _ := stall.CPU()
 	percent := func(used time.Duration) uint32 { return uint32(100 * used.Seconds() / passed.Seconds() / stats.cores) }
 	req.Delays = &kringv1.Delays{
@@ -101,6 +105,7 @@ func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine,
 		MovesCpuPercent: percent(min(moves.TakeCPUTime(), cpu-d.cpuAtLastReport)),
 		Millicores:      uint32(1000 * stats.cores),
 	}
+	moves.ObserveCPU(stats.cores, unavailableCPU(req.Delays, stats.coreSet))
 	bytes := max(d.networkMeter.Sent.Swap(0), d.networkMeter.Received.Swap(0))
 	req.Delays.NetworkKilobytes = uint32(float64(bytes)/1000/passed.Seconds()) + 1
 	// In a large cluster, the followers of this node's partitions matter most.
@@ -112,6 +117,28 @@ func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine,
 		})
 	}
 	d.lastReportAt, d.cpuAtLastReport, d.hadBackgroundWork = now, cpu, false
+}
+
+// unavailableCPU returns the part of the node's CPU quota that its moves could not have used: what other work of the
+// node has taken, or what other programs have left it no core for. cores may be nil.
+func unavailableCPU(d *kringv1.Delays, cores *kringv1.CoreSet) float64 {
+	busy := float64(d.GetCpuPercent()) / 100
+	if cores != nil {
+		busy = max(busy, 1-1000*float64(cores.GetIdleCores())/float64(max(d.GetMillicores(), 1)))
+	}
+	return busy - float64(d.GetMovesCpuPercent())/100
+}
+
+// schedulingDelay returns for how long this process has lately waited for a processor whenever it was to run.
+func (d *delayReporter) schedulingDelay() time.Duration {
+	return d.stallMeter.MeanLag(2*delayReportInterval, time.Now())
+}
+
+// minRTT returns the shortest round trip to a member; 0: not known.
+func (d *delayReporter) minRTT(id ring.NodeID) time.Duration {
+	d.minRTTsMu.Lock()
+	defer d.minRTTsMu.Unlock()
+	return d.minRTTs[id].minRTT
 }
 
 // probeDisk times the disk of a sidelined node that gets no writes, until ctx ends. Otherwise a node whose copies were replaced

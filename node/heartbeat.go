@@ -104,6 +104,7 @@ func (n *Node) buildHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 	n.diskReads.addToHeartbeat(req)
 	next.work = last.work
 	if req.Delays != nil {
+		n.diskReads.disk.SetSchedulingDelay(n.delayReporter.schedulingDelay())
 		next.work = readWorkTotals(n, &stats, next.at)
 		req.Delays.Work = next.work.since(&last.work, stats.coreSet)
 	}

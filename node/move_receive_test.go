@@ -49,7 +49,7 @@ func TestMovesBeginWithTheFewestCopies(t *testing.T) {
 	n.table.Store(table)
 	n.moveBudget.SetLimits(&kringv1.TransferLimits{Transfers: 1})
 	f := newSnapshotReceiver(n)
-	next := func() *incomingSnapshot {
+	next := func() *incomingStream {
 		_, in, _ := f.reserveNext(t.Context(), time.Now())
 		return in
 	}
@@ -59,13 +59,47 @@ func TestMovesBeginWithTheFewestCopies(t *testing.T) {
 	for _, id := range []ring.PartitionID{3, 2} {
 		rereplication := next()
 		require.NotNil(t, rereplication, "the move holds up no repair")
-		require.Equal(t, id, rereplication.Partition)
+		require.Equal(t, []ring.PartitionID{id}, partitionsOf(rereplication))
 		require.Nil(t, next(), "one repair at a time")
 		f.releaseSlot(rereplication)
 	}
 	require.Nil(t, next(), "one move at a time")
 	f.releaseSlot(move)
-	require.EqualValues(t, 1, next().Partition)
+	require.Equal(t, []ring.PartitionID{1}, partitionsOf(next()))
+}
+
+func partitionsOf(in *incomingStream) (ids []ring.PartitionID) {
+	for _, s := range in.snapshots {
+		ids = append(ids, s.Partition)
+	}
+	return ids
+}
+
+func TestSnapshotsOfOnePrimaryShareAStream(t *testing.T) {
+	c := newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1})
+	n := &Node{cfg: c.members[0].node.cfg, moveBudget: budget.New(pacer.New())}
+	n.moveBudget.SetLimits(&kringv1.TransferLimits{Transfers: 8})
+	r := newSnapshotReceiver(n)
+	next := func() *incomingStream {
+		_, in, _ := r.reserveNext(t.Context(), time.Now())
+		return in
+	}
+	for id, from := range []ring.NodeID{"a", "b", "a", "a", "a"} {
+		r.add([]replica.Fetch{{Partition: ring.PartitionID(id), From: ring.Replica{Node: from}}})
+	}
+	r.retries[2] = retryState{failures: 1}
+	first := next()
+	require.Equal(t, []ring.PartitionID{0, 3, 4}, partitionsOf(first))
+	require.Equal(t, []ring.PartitionID{1}, partitionsOf(next()))
+	r.requeue(first, 1)
+	require.Equal(t, []ring.PartitionID{3, 4}, partitionsOf(next()), "a large snapshot has freed them")
+	require.Equal(t, []ring.PartitionID{2}, partitionsOf(next()), "it has failed before, and travels alone")
+
+	for id := range ring.PartitionID(maxSnapshotsPerStream + 1) {
+		r.add([]replica.Fetch{{Partition: 10 + id}})
+	}
+	require.Len(t, next().snapshots, maxSnapshotsPerStream)
+	require.Len(t, next().snapshots, 1)
 }
 
 func TestOnlyMovesThatWritesWaitForHaveDiskPriority(t *testing.T) {

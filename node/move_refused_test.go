@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"io"
 	"testing"
 
 	dto "github.com/prometheus/client_model/go"
@@ -91,6 +92,38 @@ func TestSnapshotsAreRefused(t *testing.T) {
 	require.NotNil(t, chunk.Header)
 }
 
+// A stream carries further snapshots until one is refused, or until the rate limit would delay the complete ones.
+func TestStreamCarriesSeveralSnapshots(t *testing.T) {
+	c, source, _, req := asking(t)
+	for _, p := range c.coordinator.current().Partitions[1:] {
+		if p.Primary.Node == source.id {
+			await.Until(t, "the primary knows of the joiner", func() bool {
+				return source.node.engine.isPrimaryFor(p.ID, p.Epoch, ringpb.ToReplica(req.Replica))
+			})
+			req.Further = append(req.Further, &kringv1.SnapshotRequest_Further{Partition: uint32(p.ID), Epoch: uint64(p.Epoch)})
+		}
+	}
+	require.Greater(t, len(req.Further), 1)
+	snapshots := func() (count int) {
+		stream, err := kringv1.NewPeerServiceClient(dial(t, source.node)).Snapshots(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, stream.Send(req))
+		chunk, err := stream.Recv()
+		for ; err == nil; chunk, err = stream.Recv() {
+			if chunk.Last {
+				count++
+			}
+		}
+		require.ErrorIs(t, err, io.EOF)
+		return count
+	}
+	require.Equal(t, 1+len(req.Further), snapshots())
+	req.Further[1].Epoch += 1000
+	require.Equal(t, 2, snapshots())
+	source.node.moveBudget.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
+	require.Equal(t, 1, snapshots())
+}
+
 // other returns an in-sync replica that is not the primary.
 func other(p ring.Partition) ring.Replica {
 	for _, r := range p.InSync {
@@ -146,20 +179,20 @@ func TestDamagedSnapshot(t *testing.T) {
 	sum := newItemChecksum()
 	require.NoError(t, sum.add(item.Key, item.Value))
 	header := &kringv1.SnapshotHeader{Seq: 5, SeqEpoch: 1}
+	receive := func(chunk *kringv1.SnapshotChunk) error {
+		s := &incomingSnapshot{Fetch: replica.Fetch{Partition: 3}, node: n, checksum: newItemChecksum()}
+		defer s.abort()
+		return (&incomingStream{snapshots: []*incomingSnapshot{s}}).storeChunk(chunk)
+	}
 	for name, chunk := range map[string]*kringv1.SnapshotChunk{
 		"no header":      {Last: true},
 		"fewer items":    {Header: header, Last: true, ItemsSent: 1, Digest: sum.digest.Sum64()},
 		"another digest": {Header: header, Last: true, Digest: 1},
 	} {
-		in := &incomingSnapshot{Fetch: replica.Fetch{Partition: 3}, node: n, checksum: newItemChecksum()}
-		_, err := in.storeChunk(chunk)
-		require.Equal(t, kverr.Corrupt, kverr.CodeOf(err), name)
-		in.abort()
+		require.Equal(t, kverr.Corrupt, kverr.CodeOf(receive(chunk)), name)
 	}
-	in := &incomingSnapshot{Fetch: replica.Fetch{Partition: 3}, node: n, checksum: newItemChecksum()}
-	_, err := in.storeChunk(&kringv1.SnapshotChunk{Header: header, Items: []*kringv1.SnapshotItem{item}})
-	require.Error(t, err, "an item whose own checksum is wrong")
-	in.abort()
+	require.Error(t, receive(&kringv1.SnapshotChunk{Header: header, Items: []*kringv1.SnapshotItem{item}}),
+		"an item whose own checksum is wrong")
 	got, err := c.members[0].store.Count(3)
 	require.NoError(t, err)
 	require.Zero(t, got.Keys)
@@ -188,7 +221,7 @@ func TestFinishedSnapshotIsNotCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	joiner := &hastyJoiner{context: func() context.Context { return ctx }, end: cancel}
-	require.NoError(t, source.node.Snapshot(req, joiner))
+	require.NoError(t, peerServer{source.node}.Snapshot(req, joiner))
 	var sent dto.Metric
 	require.NoError(t, source.node.metrics.snapshots.WithLabelValues("out", "ok").Write(&sent))
 	require.EqualValues(t, 1, sent.GetCounter().GetValue())

@@ -229,7 +229,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.clientCalls.node = n
 	kringv1.RegisterClientServiceServer(server, &n.clientCalls)
 	kringv1.RegisterFeedServiceServer(server, n)
-	kringv1.RegisterPeerServiceServer(server, n)
+	kringv1.RegisterPeerServiceServer(server, peerServer{n})
 	kringv1.RegisterRecordsServiceServer(server, n)
 	kringv1.RegisterBackupServiceServer(server, n.backups)
 	kringv1.RegisterFenceServiceServer(server, &n.fence)

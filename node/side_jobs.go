@@ -8,6 +8,7 @@ import (
 
 	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/node/internal/backup"
+	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/internal/feed"
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/frozen"
@@ -60,12 +61,9 @@ func connectFence(s *fence.Server, e *engine, checkCluster func(context.Context)
 	}
 }
 
-// noPartition makes side jobs share the rate limit of moves, and never that of re-replications.
-const noPartition = ring.PartitionID(ring.MaxPartitions)
-
 // waitForMoveBudget waits until the rate limit of moves allows a side job to use bytes.
 func (n *Node) waitForMoveBudget(ctx context.Context, bytes int) error {
-	return n.moveBudget.Acquire(ctx, noPartition, bytes, time.Hour, func() error { return nil })
+	return n.moveBudget.Acquire(ctx, budget.NoPartition, bytes, time.Hour, func() error { return nil })
 }
 
 // reserveSentBytes is waitForMoveBudget for bytes that count as sent.
@@ -79,7 +77,7 @@ func (n *Node) reserveSentBytes(ctx context.Context, bytes int) error {
 
 // chargeSentBytes is reserveSentBytes without the wait. It may overdraw the limit.
 func (n *Node) chargeSentBytes(bytes int) {
-	n.moveBudget.Charge(noPartition, bytes)
+	n.moveBudget.Charge(budget.NoPartition, bytes)
 	n.moveBytesSent.Add(uint64(bytes))
 }
 

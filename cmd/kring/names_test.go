@@ -18,7 +18,7 @@ var (
 	// releasedNames are exported, or belong to the protocol, so they cannot change.
 	releasedNames = strings.Fields(`
 		Chores Cramped EndPatience GetChores Ill Judge JudgeLimit Judged LeastAcknowledged LeastApplied
-		LeastDuration LeastEffective Mend MendDisk MendSyncs NoteBackup NoteBackupRequest NoteBusy NoteBusyRequest
+		EstimateDuration LeastEffective Mend MendDisk MendSyncs NoteBackup NoteBackupRequest NoteBusy NoteBusyRequest
 		NoteBusyResponse NoteCommit NoteEvents NoteEventsCommand NoteStandby NoteStandbyRequest Patience PrimaryWish
 		Rivals Strangers`)
 )

@@ -249,10 +249,10 @@ type Limits struct {
 	BalancePaused bool `json:"balance_paused,omitempty"`
 }
 
-// Guard slows transfers down while client latency is high.
+// Guard makes transfers give way to clients: they get a share of the CPU time, and may have a limit of client latency.
 type Guard struct {
 	Off       bool   `json:"off"`
-	P99Micros uint64 `json:"p99_us"` // 0: calculated from the latency before the transfers
+	P99Micros uint64 `json:"p99_us"` // 0: no limit
 }
 
 // Rebalance is the answer of RebalancePath: what moves now.
@@ -263,7 +263,7 @@ type Rebalance struct {
 	BytesLeft      uint64     `json:"bytes_left"`
 	BytesPerSecond uint64     `json:"bytes_per_second"`
 	EtaMillis      uint64     `json:"eta_ms,omitempty"`
-	GuardMicros    uint64     `json:"guard_p99_us,omitempty"` // transfers slow down above it; absent: off or unknown
+	GuardMicros    uint64     `json:"guard_p99_us,omitempty"` // transfers slow down above it; absent: none
 	GuardShare     float64    `json:"guard_share"`
 	LimitedBy      string     `json:"limited_by,omitempty"` // what limits the moves now, as a phrase; empty: nothing moves, or the leader does not tell
 	WaitsFor       []string   `json:"waits_for,omitempty"`  // failed nodes without which no move can run

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/kringdb/kring/internal/system"
 )
 
@@ -110,4 +112,13 @@ func CPU() (used time.Duration, cores int) {
 		used = time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 	}
 	return used, runtime.GOMAXPROCS(0)
+}
+
+// ThreadCPU returns the CPU time that the caller's thread has used, or 0 like CPU. The caller must be locked to it.
+func ThreadCPU() time.Duration {
+	var used unix.Timespec
+	if system.Simulated() != nil || unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &used) != nil {
+		return 0
+	}
+	return time.Duration(used.Nano())
 }

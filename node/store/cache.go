@@ -66,6 +66,19 @@ func (c *valueCache) setCapacity(bytes int64) {
 	}
 }
 
+// warmingRoom returns how much of the cache one partition may take before reads have asked for its values: a share of
+// its capacity if that is unused, and otherwise 0.
+func (c *valueCache) warmingRoom() int {
+	if c.cache == nil {
+		return 0
+	}
+	capacity := int(c.cache.GetMaximum())
+	if room := capacity / minWarmPartitions; capacity-int(c.cache.WeightedSize()) >= room {
+		return room
+	}
+	return 0
+}
+
 func cacheWeight(k cacheKey, v Value) uint32 {
 	bytes := cacheEntryOverhead + len(k.key) + len(v.Value) + len(v.Attributes.ContentType) + len(v.Attributes.ContentEncoding)
 	for _, pair := range v.Attributes.Metadata {

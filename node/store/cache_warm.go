@@ -71,10 +71,8 @@ func (w *cacheWarmer) loop(ctx context.Context) error {
 
 // warm caches the values of a partition, if they fit. It stops when the partition is no longer due.
 func (w *cacheWarmer) warm(ctx context.Context, id ring.PartitionID, work *pacer.Worker) error {
-	cache, generation := w.store.cache.cache, w.store.generation(id)
-	capacity := int(cache.GetMaximum())
-	room := capacity / minWarmPartitions
-	if capacity-int(cache.WeightedSize()) < room { // the estimate below costs as much as many misses
+	room, generation := w.store.cache.warmingRoom(), w.store.generation(id)
+	if room == 0 { // the estimate below costs as much as many misses
 		return nil
 	}
 	from := appendPrefix(nil, keySpaceData, id, generation)

@@ -25,22 +25,31 @@ const installBatchBytes = 512 << 10
 // Index records arrive unsorted. They become tables too if they fit into one batch, and otherwise go through the
 // memtables.
 type diskInstall struct {
-	store      *diskStore
-	partition  ring.PartitionID
-	generation uint32
+	*installGroup // its mu guards the fields below
+	partition     ring.PartitionID
+	generation    uint32
 
-	mu             sync.Mutex // taken after diskStore.closeMu and before diskStore.mu
 	orderChecker   itemOrderChecker
 	tables         *tableWriter
 	indexBatch     *pebble.Batch // nil if empty
 	indexCommitted bool          // the memtables have a part of the index, which no table may overlap
-	unflushedBytes int64         // committed to Pebble since the last flush
 	endErr         error         // why nothing more can be added; nil: it can
 	keyBuf         []byte
-	values         valueWriter
 	valueBytes     int64 // added to values
 	recordBuf      []byte
 	hasLostValues  bool // an item lacks the bytes of its value
+	cachesValues   bool
+}
+
+// installGroup has the installs that become durable together. Each has tables of its own. A table with several
+// partitions would overlap those between them, so Pebble would have to flush and compact these first.
+type installGroup struct {
+	store *diskStore
+
+	mu             sync.Mutex     // taken after diskStore.closeMu and before diskStore.mu
+	members        []*diskInstall // neither finished nor aborted
+	values         valueWriter    // sealed when the last member has left
+	unflushedBytes int64          // committed to Pebble since the last flush
 }
 
 var _ Install = (*diskInstall)(nil)
@@ -55,15 +64,34 @@ func (d *diskStore) Install(id ring.PartitionID) (Install, error) {
 		return nil, err
 	}
 	defer d.closeMu.RUnlock()
+	g := &installGroup{store: d, values: newValueWriter(&d.valueFiles, d.log, &d.space, &d.options)}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.addMember(id), nil
+}
+
+func (d *diskInstall) Also(id ring.PartitionID) (Install, error) {
+	var next Install
+	err := d.write(func() error {
+		if err := d.finishTables(); err != nil { // frees the memory of their writer
+			return err
+		}
+		next = d.addMember(id)
+		return nil
+	})
+	return next, err
+}
+
+// addMember begins an install. mu must be held.
+func (g *installGroup) addMember(id ring.PartitionID) *diskInstall {
+	d := g.store
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	n := &diskInstall{
-		store: d, partition: id, generation: d.partitions.getOrCreate(id).allocateGeneration(),
-		values: newValueWriter(&d.valueFiles, d.log, &d.space, &d.options),
-	}
+	n := &diskInstall{installGroup: g, partition: id, generation: d.partitions.getOrCreate(id).allocateGeneration()}
 	n.tables = newTableWriter(d, id, n.generation)
 	d.installs[n] = struct{}{}
-	return n, nil
+	g.members = append(g.members, n)
+	return n
 }
 
 // closeInstalls releases what unfinished installs hold. The next New deletes what cannot be deleted now. closeMu must
@@ -87,7 +115,15 @@ func (d *diskStore) closeInstalls() {
 
 func (d *diskInstall) Generation() uint32 { return d.generation }
 
-func (d *diskInstall) Add(items []Item) error {
+func (d *diskInstall) CacheValues() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.cachesValues = true
+}
+
+// write calls f with the locks that a write needs. If f fails, so do all members, because the shared value file may lack
+// their values.
+func (d *diskInstall) write(f func() error) error {
 	if err := d.store.rlockIfOpen(); err != nil {
 		return err
 	}
@@ -99,18 +135,30 @@ func (d *diskInstall) Add(items []Item) error {
 	if d.endErr != nil {
 		return d.endErr
 	}
-	knob.MarkIf("move.chunk-bytes", len(d.keyBuf) > 0 && len(items) > 0)
-	for i := range items {
-		if err := d.add(&items[i]); err != nil {
-			d.endErr = err // an item is missing now
-			return err
+	err := f()
+	if err != nil {
+		for _, m := range d.members {
+			m.endErr = err
 		}
 	}
-	return nil
+	return err
 }
 
-func (d *diskInstall) add(item *Item) error {
-	millis, value, err := checkItem(item)
+func (d *diskInstall) Add(items []Item) error {
+	return d.write(func() error {
+		knob.MarkIf("move.chunk-bytes", len(d.keyBuf) > 0 && len(items) > 0)
+		caches := d.cachesValues && d.store.cache.warmingRoom() > 0
+		for i := range items {
+			if err := d.add(&items[i], caches); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (d *diskInstall) add(item *Item, caches bool) error {
+	millis, decoded, err := checkItem(item)
 	if err == nil {
 		err = d.orderChecker.checkNext(item)
 	}
@@ -119,6 +167,13 @@ func (d *diskInstall) add(item *Item) error {
 	}
 	if err := d.addIndex(item, millis); err != nil {
 		return err
+	}
+	value := decoded.Value
+	if caches && item.Key[0] == keySpaceData && !isLostItem(item) && len(value) <= maxCachedValueBytes {
+		// No read or flush uses this generation before its flip, and an aborted one is never used again.
+		decoded.Value = cloneBytes(value)
+		key := unsafeCacheKey(d.partition, d.generation, item.Key[1:])
+		d.store.cache.fill(d.partition, key, &decoded, d.store.cache.flushCount(d.partition))
 	}
 	d.keyBuf, d.hasLostValues = appendRecordKey(d.keyBuf[:0], d.partition, d.generation, item.Key), d.hasLostValues || isLostItem(item)
 	if len(value) < d.store.options.SeparateBytes || !d.store.valueSeparation.Load() {
@@ -161,11 +216,11 @@ func (d *diskInstall) batchBytes() int {
 	return int(min(installBatchBytes, d.store.options.MemTableBytes/32))
 }
 
-// moveIndexToTables sorts an index that fits into one batch, and adds it to the tables. That saves a flush.
-func (d *diskInstall) moveIndexToTables() error {
+// finishTables completes the tables. It sorts an index that fits into one batch, and adds it to them, which saves a flush.
+func (d *diskInstall) finishTables() error {
 	b := d.indexBatch
 	if b == nil || d.indexCommitted {
-		return nil
+		return firstError(d.commitIndex(), d.tables.finishTable())
 	}
 	d.indexBatch = nil
 	keys, reader := make([][]byte, 0, b.Count()), b.Reader()
@@ -178,103 +233,115 @@ func (d *diskInstall) moveIndexToTables() error {
 	for i := 0; i < len(keys) && err == nil; i++ {
 		err = d.tables.add(keys[i], nil)
 	}
-	return firstError(err, diskio.WrapPebbleError(b.Close()))
+	return firstError(err, diskio.WrapPebbleError(b.Close()), d.tables.finishTable())
 }
 
-// commitIndex commits indexBatch to Pebble. After each half memtable of data, it waits for a flush. Otherwise a
-// snapshot could fill the memtables faster than they are flushed, which would block all applies. mu must be held.
+// commitIndex commits indexBatch to Pebble. mu must be held.
 func (d *diskInstall) commitIndex() error {
 	b := d.indexBatch
 	d.indexBatch = nil
 	if b == nil {
 		return nil
 	}
-	d.unflushedBytes += int64(b.Len())
+	return d.commit(b)
+}
+
+// commit commits and closes b. After each half memtable of data, it waits for a flush. Otherwise a snapshot could fill
+// the memtables faster than they are flushed, which would block all applies. mu must be held.
+func (g *installGroup) commit(b *pebble.Batch) error {
+	g.unflushedBytes += int64(b.Len())
 	if err := firstError(diskio.WrapPebbleError(b.Commit(pebble.NoSync)), diskio.WrapPebbleError(b.Close())); err != nil {
 		return err
 	}
-	if d.unflushedBytes < d.store.options.MemTableBytes/2 {
+	if g.unflushedBytes < g.store.options.MemTableBytes/2 {
 		return nil
 	}
-	return d.flush()
+	return g.flush()
 }
 
 // flush makes the committed batches durable.
-func (d *diskInstall) flush() error {
-	d.store.pacing.flushCanWait.Store(false)
-	err := d.store.flushMemtables()
+func (g *installGroup) flush() error {
+	if g.unflushedBytes == 0 {
+		return nil
+	}
+	g.store.pacing.flushCanWait.Store(false)
+	err := g.store.flushMemtables()
 	if err == nil {
-		d.unflushedBytes = 0
+		g.unflushedBytes = 0
 	}
 	return err
 }
 
-func (d *diskInstall) Finish() error {
-	if err := d.store.rlockIfOpen(); err != nil {
+func (d *diskInstall) Finish() error { return d.write(d.finishAll) }
+
+// finishAll makes all members durable. mu must be held.
+func (g *installGroup) finishAll() error {
+	if err := g.flushRemaining(); err != nil {
 		return err
 	}
-	defer d.store.closeMu.RUnlock()
-	d.store.installMu.RLock()
-	defer d.store.installMu.RUnlock()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.endErr != nil {
-		return d.endErr
+	if slices.ContainsFunc(g.members, func(m *diskInstall) bool { return m.orderChecker.lastKey != nil }) {
+		if err := g.store.manifest.saveSynced(); err != nil { // the log will not have these records
+			return err
+		}
 	}
-	err := d.flushRemaining()
-	if err == nil && d.orderChecker.lastKey != nil {
-		err = d.store.manifest.saveSynced() // the log will not have these records
+	for _, m := range g.members {
+		if m.hasLostValues {
+			g.store.damage.recordFile(lostFileNumber)
+		}
+		m.endErr = errFinished
+		g.store.mu.Lock()
+		delete(g.store.installs, m)
+		g.store.partitions.getOrCreate(m.partition).installedGeneration = m.generation
+		g.store.mu.Unlock()
 	}
-	if err != nil {
-		d.endErr = err
-		return err
-	}
-	if d.hasLostValues {
-		d.store.damage.recordFile(lostFileNumber)
-	}
-	d.endErr = errFinished
-	d.store.mu.Lock()
-	defer d.store.mu.Unlock()
-	delete(d.store.installs, d)
-	d.store.partitions.getOrCreate(d.partition).installedGeneration = d.generation
+	g.members = nil
 	return nil
 }
 
 // flushRemaining writes everything that is left to Pebble. It is durable on return.
-func (d *diskInstall) flushRemaining() error {
-	if err := d.moveIndexToTables(); err != nil {
+func (g *installGroup) flushRemaining() error {
+	var paths []string
+	for _, m := range g.members {
+		if err := m.finishTables(); err != nil {
+			return err
+		}
+		paths = append(paths, m.tables.paths...)
+	}
+	if err := g.syncValueFiles(); err != nil {
 		return err
 	}
-	if err := d.syncValueFiles(); err != nil {
+	for _, m := range g.members {
+		if err := m.tables.sync(); err != nil {
+			return err
+		}
+	}
+	if len(paths) > 0 {
+		if err := g.store.ingester.add(paths); err != nil {
+			return err
+		}
+	}
+	for _, m := range g.members {
+		m.tables.paths = nil // Pebble has taken the files
+		if m.valueBytes > 0 {
+			g.store.valueSizes.add(makeGenerationID(m.partition, m.generation), m.valueBytes)
+		}
+	}
+	if err := g.values.seal(); err != nil {
 		return err
 	}
-	if err := d.commitIndex(); err != nil {
-		return err
-	}
-	d.store.mu.Lock()
-	alone := len(d.store.installs) == 1
-	d.store.mu.Unlock()
-	if err := d.tables.ingest(alone); err != nil {
-		return err
-	}
-	if d.valueBytes > 0 {
-		d.store.valueSizes.add(makeGenerationID(d.partition, d.generation), d.valueBytes)
-	}
-	if err := d.values.seal(); err != nil || d.unflushedBytes == 0 {
-		return err
-	}
-	return d.flush()
+	return g.flush()
 }
 
-// syncValueFiles makes the value files durable, and adds their V records to the index.
-func (d *diskInstall) syncValueFiles() error {
-	if err := d.values.sync(); err != nil || len(d.values.fileNumbers) == 0 {
+// syncValueFiles makes the value files durable, and commits their V records.
+func (g *installGroup) syncValueFiles() error {
+	if err := g.values.sync(); err != nil || len(g.values.fileNumbers) == 0 {
 		return err
 	}
-	if d.indexBatch == nil {
-		d.indexBatch = d.store.db.NewBatch()
+	b := g.store.db.NewBatch()
+	if err := addFileRecords(b, g.values.fileNumbers); err != nil {
+		return firstError(err, b.Close())
 	}
-	return addFileRecords(d.indexBatch, d.values.fileNumbers)
+	return g.commit(b)
 }
 
 func (d *diskInstall) Abort() error {
@@ -284,6 +351,9 @@ func (d *diskInstall) Abort() error {
 	defer d.mu.Unlock()
 	d.endErr = errAborted
 	err := d.release()
+	if d.cachesValues {
+		d.store.Uncache(d.partition)
+	}
 	d.store.mu.Lock()
 	defer d.store.mu.Unlock()
 	d.store.partitions.getOrCreate(d.partition).abandonGeneration(d.generation)
@@ -292,9 +362,13 @@ func (d *diskInstall) Abort() error {
 }
 
 // release drops everything that is not in Pebble yet. mu must be held.
-func (d *diskInstall) release() error {
-	err := d.values.seal()
-	if d.valueBytes > 0 {
+func (d *diskInstall) release() (err error) {
+	d.members = slices.DeleteFunc(d.members, func(m *diskInstall) bool { return m == d })
+	hasGarbage := d.valueBytes > 0 || len(d.values.fileNumbers) > 0
+	if len(d.members) == 0 {
+		err = d.values.seal()
+	}
+	if hasGarbage {
 		d.store.collector.wake()
 	}
 	if d.indexBatch != nil {

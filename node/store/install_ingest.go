@@ -6,10 +6,8 @@ import (
 )
 
 const (
-	// ingestInterval separates two ingestions that are not full, while several installs are in progress.
-	ingestInterval          = 100 * time.Millisecond
-	maxInstallsPerIngestion = 8
-	maxIngestPause          = time.Second
+	maxTablesPerIngestion = 64 // unless one caller has more
+	maxIngestPause        = time.Second
 )
 
 // ingester lets installs that finish at about the same time share one ingestion. An ingestion and its record in the synced file
@@ -26,54 +24,36 @@ type ingester struct {
 
 type ingestion struct {
 	paths         []string
-	installCount  int
 	startedAt     time.Time     // zero: it accepts tables until it is full
-	full          chan struct{} // closed by the last install that fits
 	done          chan struct{} // closed when err and nextAllowedAt are set
 	nextAllowedAt time.Time     // the next ingestion does not begin earlier
 	err           error
 }
 
-// add returns when the tables are ingested. alone means that no other install is in progress. An error is that of all
-// installs of the ingestion.
-func (i *ingester) add(paths []string, alone bool) error {
+// add returns when the tables are ingested. An error is that of all installs of the ingestion.
+func (i *ingester) add(paths []string) error {
 	i.mu.Lock()
 	previous := i.newest
-	first := previous == nil || !previous.startedAt.IsZero() || previous.installCount == maxInstallsPerIngestion
+	first := previous == nil || !previous.startedAt.IsZero() || len(previous.paths)+len(paths) > maxTablesPerIngestion
 	if first {
-		i.newest = &ingestion{full: make(chan struct{}), done: make(chan struct{})}
+		i.newest = &ingestion{done: make(chan struct{})}
 	}
 	in := i.newest
-	in.paths, in.installCount = append(in.paths, paths...), in.installCount+1
-	if in.installCount == maxInstallsPerIngestion {
-		close(in.full)
-	}
+	in.paths = append(in.paths, paths...)
 	i.mu.Unlock()
 	if first {
-		in.awaitTurn(previous, alone)
-		i.run(in)
+		i.run(in, previous)
 	}
 	<-in.done
 	return in.err
 }
 
-// awaitTurn waits for the previous ingestion, which may be nil, and for more installs if any are likely to follow.
-func (in *ingestion) awaitTurn(previous *ingestion, alone bool) {
-	if previous == nil {
-		return
+// run ingests after the previous ingestion, which may be nil.
+func (i *ingester) run(in, previous *ingestion) {
+	if previous != nil {
+		<-previous.done
+		time.Sleep(time.Until(previous.nextAllowedAt))
 	}
-	<-previous.done
-	time.Sleep(time.Until(previous.nextAllowedAt))
-	if alone && previous.installCount == 1 {
-		return
-	}
-	select {
-	case <-in.full:
-	case <-time.After(time.Until(previous.startedAt.Add(ingestInterval))):
-	}
-}
-
-func (i *ingester) run(in *ingestion) {
 	i.mu.Lock()
 	in.startedAt = time.Now()
 	i.mu.Unlock()

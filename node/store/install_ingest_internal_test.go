@@ -15,25 +15,20 @@ import (
 func TestInstallsShareAnIngestion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ingested [][]string
-		var failure error
+		failure, proceed := errors.New("the disk has failed"), make(chan error)
 		g := ingester{ingest: func(paths []string) error {
 			ingested = append(ingested, paths)
-			return failure
+			return <-proceed
 		}}
-		begun := time.Now()
-		require.NoError(t, g.add([]string{"a"}, true))
-		require.NoError(t, g.add([]string{"b"}, true))
-		require.Zero(t, time.Since(begun), "a single install does not wait")
-
-		failure = errors.New("the disk has failed")
 		var installs sync.WaitGroup
-		for _, path := range []string{"c", "d", "e"} {
-			installs.Go(func() { assert.ErrorIs(t, g.add([]string{path}, false), failure) })
+		for _, path := range []string{"a", "b", "c", "d"} {
+			installs.Go(func() { assert.Equal(t, path != "a", errors.Is(g.add([]string{path}), failure)) })
 			synctest.Wait()
 		}
+		proceed <- nil
+		proceed <- failure
 		installs.Wait()
-		require.Equal(t, ingestInterval, time.Since(begun))
-		require.Equal(t, [][]string{{"a"}, {"b"}, {"c", "d", "e"}}, ingested)
+		require.Equal(t, [][]string{{"a"}, {"b", "c", "d"}}, ingested)
 	})
 }
 
@@ -48,16 +43,16 @@ func TestSlowIngestionsLeaveTimeForWrites(t *testing.T) {
 			mu.Lock()
 			starts, got = append(starts, time.Now()), append(got, paths...)
 			mu.Unlock()
-			assert.LessOrEqual(t, len(paths), maxInstallsPerIngestion)
+			assert.LessOrEqual(t, len(paths), maxTablesPerIngestion)
 			time.Sleep(takes) //nolint:forbidigo // the clock is simulated
 			return nil
 		}}
 		var installs sync.WaitGroup
-		for i := range 1 + 5*maxInstallsPerIngestion {
+		for i := range 1 + 5*maxTablesPerIngestion {
 			path := strconv.Itoa(i)
 			want = append(want, path)
-			installs.Go(func() { assert.NoError(t, g.add([]string{path}, false)) })
-			time.Sleep(7 * time.Millisecond) //nolint:forbidigo // the clock is simulated
+			installs.Go(func() { assert.NoError(t, g.add([]string{path})) })
+			time.Sleep(time.Millisecond) //nolint:forbidigo // the clock is simulated
 		}
 		installs.Wait()
 		require.Equal(t, want, got)

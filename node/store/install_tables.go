@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kringdb/kring/internal/knob"
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
@@ -44,6 +45,7 @@ type tableWriter struct {
 	writer   *sstable.Writer // nil: none is open
 	keySpace byte            // key space of the open table
 	valueBuf []byte
+	unsynced []vfs.File // files of finished tables: at most one for each key space
 }
 
 func newTableWriter(d *diskStore, id ring.PartitionID, generation uint32) *tableWriter {
@@ -75,7 +77,7 @@ func (w *tableWriter) add(key, value []byte) error {
 	if !knob.Reached("store.table-bytes", int(w.writer.Raw().EstimatedSize()), targetTableBytes) {
 		return nil
 	}
-	return w.finishTable()
+	return w.sync()
 }
 
 func (w *tableWriter) openTable() error {
@@ -88,12 +90,11 @@ func (w *tableWriter) openTable() error {
 	}
 	d.space.refresh()
 	w.paths = append(w.paths, path)
-	file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: tableSyncBytes, NoSyncOnClose: true})
-	w.writer = sstable.NewWriter(newTableOutput(file), d.pebbleOptions.MakeWriterOptions(lowestLevel, d.db.TableFormat()))
+	w.writer = sstable.NewWriter(newTableOutput(w, file), d.pebbleOptions.MakeWriterOptions(lowestLevel, d.db.TableFormat()))
 	return nil
 }
 
-// finishTable completes and syncs the open table, if there is one.
+// finishTable completes the open table, if there is one. It is durable only after sync.
 func (w *tableWriter) finishTable() error {
 	if w.writer == nil {
 		return nil
@@ -103,16 +104,17 @@ func (w *tableWriter) finishTable() error {
 	return diskio.WrapPebbleError(err)
 }
 
-// ingest adds the tables to Pebble. All records are durable on return. alone means that no other install is in progress.
-func (w *tableWriter) ingest(alone bool) error {
-	if err := w.finishTable(); err != nil || len(w.paths) == 0 {
-		return err
+// sync completes the open table, and makes all tables durable.
+func (w *tableWriter) sync() error {
+	err := w.finishTable()
+	for _, file := range w.unsynced {
+		if err == nil {
+			err = diskio.WrapPebbleError(file.Sync())
+		}
+		err = firstError(err, diskio.WrapPebbleError(file.Close()))
 	}
-	if err := w.store.ingester.add(w.paths, alone); err != nil {
-		return err
-	}
-	w.paths = nil // Pebble has taken the files
-	return nil
+	w.unsynced = nil
+	return err
 }
 
 // ingestTables passes tables to Pebble. No context can cancel it: Pebble only has to link the files and record them, and a
@@ -131,15 +133,18 @@ func (d *diskStore) ingestTables(paths []string) error {
 
 // tableOutput writes a table to its file in large pieces. Pebble's own buffer takes one system call for each block.
 type tableOutput struct {
-	file   vfs.File
+	owner  *tableWriter
+	raw    vfs.File
+	file   vfs.File // syncs raw after each tableSyncBytes
 	buffer *bufio.Writer
 }
 
 var tableBuffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, tableBufferBytes) }}
 
-func newTableOutput(file vfs.File) *tableOutput {
-	o := &tableOutput{file: file, buffer: tableBuffers.Get().(*bufio.Writer)}
-	o.buffer.Reset(file)
+func newTableOutput(owner *tableWriter, raw vfs.File) *tableOutput {
+	o := &tableOutput{owner: owner, raw: raw, buffer: tableBuffers.Get().(*bufio.Writer)}
+	o.file = vfs.NewSyncingFile(raw, vfs.SyncingFileOptions{BytesPerSync: tableSyncBytes, NoSyncOnClose: true})
+	o.buffer.Reset(o.file)
 	return o
 }
 
@@ -149,14 +154,17 @@ func (o *tableOutput) Write(b []byte) error {
 	return err
 }
 
+// Finish leaves the sync to the owner.
 func (o *tableOutput) Finish() error {
 	err := o.buffer.Flush()
-	if err == nil {
-		err = o.file.Sync()
-	}
 	tableBuffers.Put(o.buffer)
 	o.buffer = nil
-	return firstError(err, o.file.Close())
+	if err != nil {
+		return firstError(err, o.file.Close())
+	}
+	cold.StartWriteBack(o.raw)
+	o.owner.unsynced = append(o.owner.unsynced, o.file)
+	return nil
 }
 
 func (o *tableOutput) Abort() {
@@ -165,7 +173,7 @@ func (o *tableOutput) Abort() {
 
 // remove deletes the tables that are not ingested.
 func (w *tableWriter) remove() error {
-	err := w.finishTable()
+	err := w.sync()
 	for _, path := range w.paths {
 		if rerr := w.store.options.FS.Remove(path); rerr != nil && !errors.Is(rerr, iofs.ErrNotExist) {
 			err = firstError(err, fmt.Errorf("store: %w", rerr))

@@ -44,23 +44,22 @@ func (f slowFile) Write(b []byte) (int, error) {
 func TestTablesAreWrittenWithPauses(t *testing.T) {
 	const writes, table, turn = 5, "000007.sst", time.Millisecond
 	for name, c := range map[string]struct {
-		file                                          string
-		flush, unhurried, closing, moving, full, idle bool
-		sublevels                                     int32
-		dirtyPercent                                  int64
-		pause                                         time.Duration
+		file                                  string
+		flush, unhurried, closing, full, idle bool
+		sublevels                             int32
+		dirtyPercent                          int64
+		pause                                 time.Duration
 	}{
 		"a compaction":        {file: table, sublevels: calmSublevels, pause: 13 * turn},
 		"on an idle node":     {file: table, idle: true, pause: turn},
-		"with many runs":      {file: table, moving: true, sublevels: urgentSublevels - 1, pause: turn},
-		"an urgent one":       {file: table, sublevels: urgentSublevels, moving: true},
-		"in a closing store":  {file: table, closing: true, moving: true},
-		"one beside moves":    {file: table, moving: true, pause: 49 * turn},
-		"on a full disk":      {file: table, moving: true, full: true, pause: turn},
+		"with many runs":      {file: table, sublevels: urgentSublevels - 1, pause: turn},
+		"an urgent one":       {file: table, sublevels: urgentSublevels},
+		"in a closing store":  {file: table, closing: true},
+		"on a full disk":      {file: table, full: true, pause: turn},
 		"an awaited flush":    {file: table, flush: true, pause: turn},
 		"one that has time":   {file: table, flush: true, unhurried: true, pause: 9 * turn},
 		"before the next one": {file: table, flush: true, unhurried: true, dirtyPercent: 100, pause: turn},
-		"another file":        {file: "MANIFEST-000001", moving: true},
+		"another file":        {file: "MANIFEST-000001"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d, category := &diskStore{pacing: newCompactionPacing()}, categoryCompaction
@@ -72,9 +71,6 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 			d.pacing.dirtyPercent.Store(c.dirtyPercent)
 			if !c.idle {
 				makeBusy(d.Pacer())
-			}
-			if c.moving {
-				d.Pacer().RecordMove()
 			}
 			if c.flush {
 				category = "pebble-memtable-flush"

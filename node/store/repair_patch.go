@@ -120,10 +120,11 @@ func (r *rangeRebuild) addItems(p tablerepair.Patch, items []repair.Item) error 
 	d := r.store
 	for _, received := range items {
 		item := Item(received)
-		_, value, err := checkItem(&item)
+		_, decoded, err := checkItem(&item)
 		if err != nil {
 			return err
 		}
+		value := decoded.Value
 		key, record := appendRecordKey(nil, partitionOf(p.Span.From), generationOf(p.Span.From), item.Key), item.Value
 		if !p.Span.Has(key) {
 			return fmt.Errorf("%w: item %x is outside of its page", ErrMalformed, item.Key)

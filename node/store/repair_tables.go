@@ -157,7 +157,7 @@ func (r *rangeRebuild) Write(read tablerepair.Reader) (paths []string, err error
 			return nil, err
 		}
 	}
-	err = firstError(r.tables.finishTable(), r.store.flushMemtables())
+	err = firstError(r.tables.sync(), r.store.flushMemtables())
 	return r.tables.paths, err
 }
 

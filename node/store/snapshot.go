@@ -14,11 +14,13 @@ type Snapshot interface {
 	Seq() uint64          // the snapshot includes every entry up to this one and none after it
 	SeqEpoch() ring.Epoch // epoch of entry Seq; zero for Seq 0
 	HybridTime() uint64   // at least that of every entry up to Seq
-	Bytes() uint64        // approximate size of all items on disk: compressed, without unflushed data
 	// Next appends items to dst, about maxBytes but at least one, and returns dst. If it appends none, the snapshot has
 	// ended. The items share no memory with the store. If a record fails its checksum, the error wraps ErrCorrupt. Only
 	// one goroutine at a time may call Next.
 	Next(dst []Item, maxBytes int) ([]Item, error)
+	// NextIn is Next for len(room) bytes, with items that lie in room, so a sender that reuses it makes no garbage.
+	// ended reports that no item follows these.
+	NextIn(dst []Item, room []byte) (_ []Item, ended bool, _ error)
 	// Close releases the snapshot. Further calls do nothing. It may be called at any time, even during Next.
 	Close() error
 }
@@ -35,7 +37,14 @@ type Install interface {
 	// keeps no reference to them. If an item is invalid, the error wraps ErrMalformed and the store is not affected.
 	// Any other error is the store's own. After an error, the caller must call Abort.
 	Add(items []Item) error
-	// Finish makes everything added durable. It fails if Add has failed.
+	// CacheValues has Add put values into the unused part of the value cache, for a partition that this node will serve.
+	CacheValues()
+	// Also begins the install of another partition in the same group, once this one has all its items. A group shares
+	// its value files, its syncs and its ingestion, which cost more than the data of a small copy. After an error of
+	// Add or Also, all installs of the group fail.
+	Also(id ring.PartitionID) (Install, error)
+	// Finish makes everything durable that was added to the installs of the group, except the aborted ones. Call it
+	// once for a group. It fails if Add has failed.
 	Finish() error
 	// Abort cancels the installation and has the store delete what was added. It may be called at any time before
 	// RecordFlip is appended, and more than once. After a RecordOpen, the caller must append a RecordDrop as well.

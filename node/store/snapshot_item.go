@@ -93,10 +93,10 @@ func (o *itemOrderChecker) checkNext(item *Item) error {
 }
 
 // checkItem returns an error if an item from another node is invalid. indexMillis is the time in its index record, in
-// Unix milliseconds; 0: it has no index record. value is the part of the item that a client wrote.
-func checkItem(item *Item) (indexMillis uint64, value []byte, err error) {
+// Unix milliseconds; 0: it has no index record. value is empty unless the item is a key of a client.
+func checkItem(item *Item) (indexMillis uint64, value Value, err error) {
 	if len(item.Key) < 2 || len(item.Key) > MaxItemKeyBytes {
-		return 0, nil, fmt.Errorf("%w: its key has %d bytes", ErrMalformed, len(item.Key))
+		return 0, Value{}, fmt.Errorf("%w: its key has %d bytes", ErrMalformed, len(item.Key))
 	}
 	switch item.Key[0] {
 	case keySpaceData:
@@ -107,23 +107,23 @@ func checkItem(item *Item) (indexMillis uint64, value []byte, err error) {
 		}
 		if err != nil {
 			// Not wrapped: ErrCorrupt would mean that this disk is damaged.
-			return 0, nil, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
+			return 0, Value{}, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
 		}
-		return v.Attributes.ExpiresMillis, v.Value, nil
+		return v.Attributes.ExpiresMillis, v, nil
 	case keySpacePending:
 		if len(item.Key) != 1+txnSlotBytes {
-			return 0, nil, fmt.Errorf("%w: its key has %d bytes", ErrMalformed, len(item.Key))
+			return 0, Value{}, fmt.Errorf("%w: its key has %d bytes", ErrMalformed, len(item.Key))
 		}
 		if _, err := decodePending(item.Key, item.Value); err != nil {
-			return 0, nil, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
+			return 0, Value{}, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
 		}
-		return 0, nil, nil
+		return 0, Value{}, nil
 	case keySpaceAnswer:
 		var a Answer
 		if err := decodeAnswer(item.Key, item.Value, &a); err != nil {
-			return 0, nil, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
+			return 0, Value{}, fmt.Errorf("%w: %s", ErrMalformed, err.Error())
 		}
-		return a.Millis, nil, nil
+		return a.Millis, Value{}, nil
 	}
-	return 0, nil, fmt.Errorf("%w: it is of unknown space %#x", ErrMalformed, item.Key[0])
+	return 0, Value{}, fmt.Errorf("%w: it is of unknown space %#x", ErrMalformed, item.Key[0])
 }

@@ -26,7 +26,6 @@ type diskSnapshot struct {
 	seq        uint64
 	epoch      ring.Epoch
 	hybridTime uint64
-	bytes      uint64
 	number     uint64 // counts snapshots in order of opening
 	needsNoLog bool   // it is a Frozen; guarded by diskStore.mu
 
@@ -53,9 +52,6 @@ func (d *diskStore) Snapshot(id ring.PartitionID) (Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.bytes, err = d.estimateSize(id, s.generation, keySpaceData); err != nil { // the other spaces are small, but cost as much to estimate
-		return nil, firstError(d.handleReadError(err), s.release())
-	}
 	return s, nil
 }
 
@@ -81,79 +77,84 @@ func (d *diskStore) beginSnapshot(id ring.PartitionID) (*diskSnapshot, error) {
 func (s *diskSnapshot) Seq() uint64          { return s.seq }
 func (s *diskSnapshot) SeqEpoch() ring.Epoch { return s.epoch }
 func (s *diskSnapshot) HybridTime() uint64   { return s.hybridTime }
-func (s *diskSnapshot) Bytes() uint64        { return s.bytes }
 
 func (s *diskSnapshot) Next(dst []Item, maxBytes int) ([]Item, error) {
-	return s.next(dst, maxBytes, nil)
+	dst, _, err := s.next(dst, maxBytes, nil)
+	return dst, err
 }
 
-// NextIn is Next for len(room) bytes, with items that lie in room. A sender that reuses it makes half as much garbage.
-func (s *diskSnapshot) NextIn(dst []Item, room []byte) ([]Item, error) {
+func (s *diskSnapshot) NextIn(dst []Item, room []byte) ([]Item, bool, error) {
 	return s.next(dst, len(room), room)
 }
 
-func (s *diskSnapshot) next(dst []Item, maxBytes int, room itemArena) ([]Item, error) {
+func (s *diskSnapshot) next(dst []Item, maxBytes int, room itemArena) (_ []Item, ended bool, err error) {
 	if err := s.store.rlockIfOpen(); err != nil {
-		return dst, err
+		return dst, false, err
 	}
 	defer s.store.closeMu.RUnlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.view == nil {
-		return dst, ErrClosed
+		return dst, false, ErrClosed
 	}
-	before := len(dst)
-	for s.keySpaceIndex < len(snapshotKeySpaces) && len(dst) == before {
-		var done bool
-		var err error
-		dst, done, err = s.readKeySpace(dst, maxBytes, &room)
+	out := itemBatch{items: dst, first: len(dst), bytesLeft: maxBytes, room: room}
+	for ; s.keySpaceIndex < len(snapshotKeySpaces); s.keySpaceIndex, s.resumeKey = s.keySpaceIndex+1, nil {
+		done, err := s.readKeySpace(&out)
 		if done || err != nil {
 			err = firstError(err, s.closeIterator())
 		}
 		if err = s.view.checkNotExcised(firstError(err, s.iterCloseErr)); err != nil {
-			return dst[:before], s.store.handleReadError(fmt.Errorf("partition %d: %w", s.partition, err))
+			return dst, false, s.store.handleReadError(fmt.Errorf("partition %d: %w", s.partition, err))
 		}
-		if done {
-			s.keySpaceIndex, s.resumeKey = s.keySpaceIndex+1, nil
+		if !done {
+			return out.items, false, nil
 		}
 	}
-	return dst, nil
+	return out.items, true, nil
+}
+
+// itemBatch is the result of one call of next.
+type itemBatch struct {
+	items     []Item
+	first     int // the items before this index are the caller's
+	bytesLeft int
+	room      itemArena
 }
 
 // readKeySpace continues in the current key space. done reports that it has reached the end.
-func (s *diskSnapshot) readKeySpace(dst []Item, maxBytes int, room *itemArena) (_ []Item, done bool, err error) {
+func (s *diskSnapshot) readKeySpace(out *itemBatch) (done bool, err error) {
 	iter, err := s.iterator()
 	if err != nil {
-		return dst, false, err
+		return false, err
 	}
-	for first := true; iter.Valid(); iter.Next() {
+	for ; iter.Valid(); iter.Next() {
 		value, err := iter.ValueAndErr()
 		if err != nil {
-			return dst, false, diskio.WrapPebbleError(err)
+			return false, diskio.WrapPebbleError(err)
 		}
 		var f decodedRecord
 		if isSeparated(value) {
 			if err := f.decode(iter.Key(), value); err != nil {
-				return dst, false, err
+				return false, err
 			}
 		}
-		maxBytes -= len(iter.Key()) + len(value) + f.valueLen
-		if maxBytes < 0 && !first {
+		out.bytesLeft -= len(iter.Key()) + len(value) + f.valueLen
+		if out.bytesLeft < 0 && len(out.items) > out.first {
 			s.resumeKey = bytes.Clone(iter.Key())
-			return dst, false, nil
+			return false, nil
 		}
 		if f.ptr.separated() {
 			if err := s.prefetcher.prefetch(&s.store.valueFiles, iter); err != nil {
-				return dst, false, err
+				return false, err
 			}
 		}
-		item, err := s.store.toItem(&s.prefetcher, iter.Key(), value, f.ptr, room)
+		item, err := s.store.toItem(&s.prefetcher, iter.Key(), value, f.ptr, &out.room)
 		if err != nil {
-			return dst, false, err
+			return false, err
 		}
-		dst, first = append(dst, item), false
+		out.items = append(out.items, item)
 	}
-	return dst, true, diskio.WrapPebbleError(iter.Error())
+	return true, diskio.WrapPebbleError(iter.Error())
 }
 
 // iterator returns an iterator at the next item. mu must be held.
@@ -227,17 +228,17 @@ func (d *diskStore) Size(id ring.PartitionID) uint64 {
 		return 0
 	}
 	defer d.closeMu.RUnlock()
-	n, err := d.estimateSize(id, d.generation(id), generationKeySpaces[:]...)
+	n, err := d.estimateSize(id, d.generation(id))
 	if d.handleReadError(err) != nil {
 		return 0
 	}
 	return n
 }
 
-// estimateSize estimates the disk space of a generation's value files, and of its records in some key spaces.
-func (d *diskStore) estimateSize(id ring.PartitionID, generation uint32, spaces ...byte) (uint64, error) {
+// estimateSize estimates the disk space of a generation's value files and records.
+func (d *diskStore) estimateSize(id ring.PartitionID, generation uint32) (uint64, error) {
 	all := d.valueSizes.get(makeGenerationID(id, generation))
-	for _, space := range spaces {
+	for _, space := range generationKeySpaces {
 		prefix := appendPrefix(nil, space, id, generation)
 		n, err := d.db.EstimateDiskUsage(prefix, prefixEnd(prefix))
 		if err := d.tolerateLocalDamage(diskio.WrapPebbleError(err)); err != nil {

@@ -45,11 +45,8 @@ func TestSnapshotReadsIntoItsCallersMemory(t *testing.T) {
 	for size, fits := range map[int]bool{1: false, 1000: true} {
 		snapshot, err := s.Snapshot(5)
 		require.NoError(t, err)
-		reader := snapshot.(interface {
-			NextIn(dst []store.Item, room []byte) ([]store.Item, error)
-		})
 		for room, rest := make([]byte, size), want; len(rest) > 0; {
-			items, err := reader.NextIn(nil, room)
+			items, ended, err := snapshot.NextIn(nil, room)
 			require.NoError(t, err)
 			require.NotEmpty(t, items)
 			require.Equal(t, rest[:len(items)], items)
@@ -58,6 +55,7 @@ func TestSnapshotReadsIntoItsCallersMemory(t *testing.T) {
 				require.Equal(t, fits, !bytes.Equal(rest[i].Value, item.Value), "the value lies in the room")
 			}
 			rest = rest[len(items):]
+			require.Equal(t, len(rest) == 0, ended)
 		}
 		require.NoError(t, snapshot.Close())
 	}

@@ -318,7 +318,6 @@ func TestSnapshotOutlivesItsFiles(t *testing.T) {
 	require.NoError(t, err)
 	snapshot, err := l.Snapshot(5)
 	require.NoError(t, err)
-	require.InEpsilon(t, 100*largeBytes, snapshot.Bytes(), 0.1)
 	l.shrink(100)
 	require.NoError(t, store.Collect(l.Store))
 

@@ -101,8 +101,9 @@ var rules = map[string]rule{
 
 	kringv1.DiagnosisService_GetDiagnosis_FullMethodName: {Admin, AdminToken},
 
-	kringv1.PeerService_Exchange_FullMethodName: {Node, NoToken},
-	kringv1.PeerService_Snapshot_FullMethodName: {Node, NoToken},
+	kringv1.PeerService_Exchange_FullMethodName:  {Node, NoToken},
+	kringv1.PeerService_Snapshot_FullMethodName:  {Node, NoToken},
+	kringv1.PeerService_Snapshots_FullMethodName: {Node, NoToken},
 
 	kringv1.RecordsService_GetRecords_FullMethodName: {Admin, NoToken},
 	kringv1.RecordsService_GetAccess_FullMethodName:  {Node | Gateway | Admin, NoToken},

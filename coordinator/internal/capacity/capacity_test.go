@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/movecost"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -215,11 +216,11 @@ func TestMoveShares(t *testing.T) {
 		m := New(inputOf(withoutZones(4), req))
 		return m.Now().MoveShares(m.After(withoutZones(nodesAfter)))(id)
 	}
-	require.Greater(t, shareOf(light(), 3, "n1"), 0.8)
-	require.InDelta(t, burdeningMoveShare, shareOf(saturated(), 3, "n1"), 0.01)
-	require.InDelta(t, relievingMoveShare, shareOf(saturated(), 5, "n1"), 0.1)
-	require.Greater(t, shareOf(saturated(), 5, "n5"), 0.7, "a new node begins idle")
-	require.InDelta(t, relievingMoveShare, shareOf(light(), 3, "n9"), 0.01, "its load is not known")
+	require.Greater(t, shareOf(light(), 3, "n1"), 0.6)
+	require.InDelta(t, movecost.MinShare, shareOf(saturated(), 3, "n1"), 0.01)
+	require.InDelta(t, movecost.MinShare, shareOf(saturated(), 5, "n1"), 0.1)
+	require.Greater(t, shareOf(saturated(), 5, "n5"), movecost.MinShare, "a new node begins idle")
+	require.InDelta(t, movecost.MinShare, shareOf(light(), 3, "n9"), 0.01, "its load is not known")
 }
 
 func TestSpace(t *testing.T) {

@@ -25,11 +25,10 @@ const (
 	decisionTakes = 0.003               // spent on each node
 	writtenBytes  = 512                 // the mean of a request: half of them write 1 KiB
 
-	chunkTakes, largeChunk = 0.65, 2.0 // times the pause after a chunk; a re-replication's chunk is larger
-
 	baseLatency    = 0.005
 	clientsTimeout = 2.0
-	snapshotWindow = 1 << 20 // bytes that a snapshot may have in the queue of a link
+	snapshotWindow = 32 << 10 // bytes that each snapshot has in the queue of a link, beyond snapshotQueue
+	snapshotQueue  = 0.01     // seconds
 )
 
 // capacity gives the nodes of a world a limited time and a limited link. Clients send requests at a fixed rate. Moves take what the
@@ -39,14 +38,13 @@ type capacity struct {
 	w         *world
 	moves     *plan.Moves
 	copyBytes float64
-	chunk     float64                 // see chunkTakes
 	rates     []float64               // requests a second, by partition
 	links     map[ring.NodeID]float64 // bytes a second that a node can receive; absent: any number
 
 	// For ablations:
 	tamper     func(*kringv1.TransferLimits)
-	hide       func(*kringv1.HeartbeatRequest)
 	ungathered bool
+	unpaced    bool
 
 	nodes     map[ring.NodeID]*busyNode
 	transfers map[moveKey]*transfer
@@ -86,7 +84,7 @@ func newBusyWorld(nodes int, partitions uint32, load float64) *world {
 	w.tick = lookEvery
 	rate := load * float64(nodes) / (requestTakes + 2*followerTakes)
 	w.capacity = &capacity{
-		w: w, moves: plan.NewMoves(), chunk: chunkTakes, copyBytes: 200 << 20 * float64(nodes) / float64(3*partitions),
+		w: w, moves: plan.NewMoves(), copyBytes: 200 << 20 * float64(nodes) / float64(3*partitions),
 		rates: slices.Repeat([]float64{rate / float64(partitions)}, int(partitions)),
 		links: map[ring.NodeID]float64{}, nodes: map[ring.NodeID]*busyNode{}, transfers: map[moveKey]*transfer{},
 	}
@@ -170,18 +168,17 @@ func (c *capacity) sorted() []*transfer {
 	})
 }
 
-// budget returns the bytes and the seconds that a node may spend on a partition's move in a second. If requests wait, they get
-// the pauses between the chunks.
+// budget returns the bytes and the seconds that a node may spend on a partition's move in a second.
 func (c *capacity) budget(node ring.NodeID, id ring.PartitionID) (bytes, seconds float64) {
 	l := c.node(node).limits
-	rate, chunk := l.GetBytesPerSecond(), c.chunk
+	rate, share := l.GetBytesPerSecond(), movecost.Share(c.node(node).serving)
 	if slices.Contains(l.GetRepairs(), uint32(id)) {
-		rate, chunk = l.GetRepairBytesPerSecond(), largeChunk*chunk
+		rate, share = l.GetRepairBytesPerSecond(), max(share, movecost.MinRereplicationShare)
 	}
-	if l.GetTimePermille() == 0 { // there are no clients
-		return float64(rate), 1
+	if l.GetTimePermille() == 0 || c.unpaced { // there are no clients
+		share = 1
 	}
-	return float64(rate), max(chunk/(chunk+1), 1-c.node(node).serving)
+	return float64(rate), share
 }
 
 // send advances the running transfers, which share the budgets of their nodes equally. It returns how long each full link delays
@@ -212,7 +209,7 @@ func (c *capacity) send(running []*transfer) (linkQueues map[ring.NodeID]float64
 		to, speed := x.replica.Node, speeds[i]
 		if link, narrow := c.links[to]; narrow && wanted[to] > link {
 			speed *= link / wanted[to]
-			linkQueues[to] += min(snapshotWindow, c.copyBytes) / link
+			linkQueues[to] = max(linkQueues[to], snapshotQueue) + min(snapshotWindow, c.copyBytes)/link
 			waits[i] = &c.node(to).times.ReceiveMicros
 		}
 		*waits[i] += uint64(lookEvery.Microseconds())
@@ -286,9 +283,6 @@ func (c *capacity) report() {
 		beat := &kringv1.HeartbeatRequest{
 			Id: string(m.Node), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE, Transfers: incoming[m.Node], MoveTimes: &n.times,
 			Delays: &kringv1.Delays{CpuPercent: uint32(100 * min(n.used, 1)), MovesCpuPercent: uint32(100 * n.moved / max(n.used, 1)), Millicores: 150},
-		}
-		if c.hide != nil {
-			c.hide(beat)
 		}
 		c.moves.Heard(beat, c.w.now)
 	}

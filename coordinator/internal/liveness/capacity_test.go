@@ -134,7 +134,7 @@ func TestOverloadedClusterGetsItsCure(t *testing.T) {
 	require.Zero(t, r.after.failed)
 }
 
-// Each mechanism that slows moves down must prevent over a quarter of some harm. So must the floor, which keeps them from slowing down.
+// Each mechanism that slows moves down must prevent over a quarter of some harm.
 // The window of a joiner's entries has its ablation in package replica.
 func TestAblationsOfMoves(t *testing.T) {
 	slowtest.Mark(t)
@@ -142,12 +142,6 @@ func TestAblationsOfMoves(t *testing.T) {
 	worst := func(r growthResult) float64 { return r.during.worstP99 }
 	took, p99 := func(r growthResult) float64 { return r.during.seconds }, func(r growthResult) float64 { return r.during.p99() }
 	input := func(change func(*plan.Input)) func(*world) { return func(w *world) { w.tamper = change } }
-	limits := func(change func(*kringv1.TransferLimits)) func(*world) {
-		return func(w *world) { w.capacity.tamper = change }
-	}
-	hiding := func(change func(*kringv1.HeartbeatRequest)) func(*world) {
-		return func(w *world) { w.capacity.hide = change }
-	}
 	with := map[growth]growthResult{} // all mechanisms
 	for name, c := range map[string]struct {
 		growth
@@ -157,10 +151,7 @@ func TestAblationsOfMoves(t *testing.T) {
 		"few moves at once":       {narrow, input(func(in *plan.Input) { in.HasClients = false }), p99},
 		"batches of small copies": {growth{from: 3, to: 6, partitions: 512, load: 0.3, empty: true}, input(func(in *plan.Input) { in.Measured = nil }), took},
 		"gathered decisions":      {small, func(w *world) { w.capacity.ungathered = true }, p99},
-		"the throttled rate":      {narrow, limits(func(l *kringv1.TransferLimits) { l.BytesPerSecond = state.DefaultNodeBytesPerSecond }), p99},
-		"the joiner's places":     {growth{from: 5, to: 6, partitions: 512, load: 0.3, link: 3 << 20}, limits(func(l *kringv1.TransferLimits) { l.Transfers = 64 }), p99},
-		"the floor of busy nodes": {growth{from: 6, to: 3, partitions: 64, load: 0.7}, hiding(func(b *kringv1.HeartbeatRequest) { b.Delays = nil }), took},
-		"the pause after a chunk": {small, func(w *world) { w.capacity.chunk = 1e9 }, worst},
+		"the share of CPU time":   {small, func(w *world) { w.capacity.unpaced = true }, worst},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, known := with[c.growth]; !known {

@@ -29,7 +29,7 @@ func (w *world) previewed() *preview.Cluster {
 		Capacity: estimate.New(&estimate.Input{Table: w.state.Table}),
 		EstimateDuration: func(in plan.Input, moves []plan.Move, cpuShare func(ring.NodeID) float64) time.Duration {
 			in.Rebalance = w.state.Control().Rebalance
-			return w.capacity.moves.LeastDuration(&in, moves, movecost.OverheadBytes, cpuShare)
+			return w.capacity.moves.EstimateDuration(&in, moves, movecost.OverheadBytes, cpuShare)
 		},
 	}
 	w.capacity.addTo(&c.Input)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/cause"
-	"github.com/kringdb/kring/internal/movecost"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -26,27 +25,23 @@ const (
 	numPriorities         = priorityBalance + 1
 )
 
-// A small copy takes only a part of a slot among the moves: an eighth for each MiB. So one decision starts many small
-// copies, whose decisions would otherwise cost more than their data. Nodes still send and receive only
-// TransfersPerNode snapshots at once.
+// A small copy takes only a part of a slot among the moves. So one decision starts many small copies, which then share
+// a stream and their later decisions. Each of those would cost more than their data.
 const (
-	partsPerSlot, partsPerSmallCopy = 32, 4
-	smallCopyBytes                  = 1 << 20
+	partsPerSlot   = 32
+	bytesPerPart   = 256 << 10
+	smallCopyBytes = 1 << 20
 )
 
 // partsOf returns how many parts of a slot a copy of p takes. If an operator has lowered the number of moves, each copy
-// takes a whole slot. Beside clients, a copy of one chunk takes a single part, because it mostly waits for their slower
-// decisions. As many larger copies would fill the joiner's disk queue.
+// takes a whole slot.
 func (s *moveSlots) partsOf(p ring.PartitionID) uint32 {
 	r := s.input.Rebalance
 	bytes, measured := s.input.Measured[p]
-	switch {
-	case !measured, r.GetTransfersPerNode() < state.DefaultTransfersPerNode, r.GetTransfers() < state.DefaultTransfers:
+	if !measured || r.GetTransfersPerNode() < state.DefaultTransfersPerNode || r.GetTransfers() < state.DefaultTransfers {
 		return partsPerSlot
-	case s.hasClients && bytes <= movecost.BusyChunkBytes:
-		return 1
 	}
-	return uint32(min((bytes/smallCopyBytes+1)*partsPerSmallCopy, partsPerSlot))
+	return uint32(min(bytes/bytesPerPart+1, partsPerSlot))
 }
 
 // While clients send requests, a node has only slotsUnderLoad moves in progress: one sends its data while the other one is
@@ -105,6 +100,7 @@ func (s *moveSlots) hasCapacity(p *ring.Partition, to ring.NodeID, at movePriori
 func (m *Plan) chooseChanges(in *Input) {
 	t := in.Table
 	m.changes, m.desiredPrimaries, m.moveCounts = nil, nil, Counts{Cramped: len(m.nodesWithoutRoom) > 0}
+	m.futureFollowers = map[ring.NodeID][]uint32{}
 	// A re-replication takes the place of any other move, so only its own kind counts against it. The nodes slow the others down meanwhile.
 	used, rereplicating := newMoveSlots(in, in.HasClients), newMoveSlots(in, in.HasClients)
 	var queues [numPriorities][]ring.PartitionID
@@ -131,6 +127,8 @@ func (m *Plan) chooseChanges(in *Input) {
 				rereplicating.acquire(p, r.Node)
 			}
 		}
+		m.recordFutureFollowers(p.ID, v.joining)
+		m.recordFutureFollowers(p.ID, v.toAdd)
 		m.moveCounts.UnderWay += len(v.joining)
 		m.markPausedJoiners(in, p, v)
 		if v.removable != removeNothing && !m.membersChanged && len(m.changes) < maxChangesPerRefresh && v.mayRemoveCopies(in, p) {
@@ -162,6 +160,15 @@ func (m *Plan) chooseChanges(in *Input) {
 		counted[0].sortBySenders(queue)
 		for _, id := range queue {
 			m.startJoiners(in, &t.Partitions[id], movePriority(at), counted)
+		}
+	}
+}
+
+// recordFutureFollowers records the joiners that will not be the primary. Partitions must come in their order.
+func (m *Plan) recordFutureFollowers(id ring.PartitionID, joiners []ring.Replica) {
+	for _, r := range joiners {
+		if r != m.targets[id].primary {
+			m.futureFollowers[r.Node] = append(m.futureFollowers[r.Node], uint32(id))
 		}
 	}
 }

@@ -86,7 +86,7 @@ func (f *clientFigures) refresh(now time.Time) {
 		f.shown = nil
 		return
 	}
-	latency := f.latency.summarize(time.Time{}, now, 0)
+	latency := f.latency.summarize(time.Time{}, now)
 	f.shown = &kringv1.ClientLatency{
 		P50Micros: uint64(latency.p50.Microseconds()), P99Micros: uint64(latency.p99.Microseconds()),
 	}

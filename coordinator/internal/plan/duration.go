@@ -11,22 +11,20 @@ import (
 const (
 	// handoverInterval is the default time between two heartbeats of a node. The answer to each can request new handovers.
 	handoverInterval = 200 * time.Millisecond
-	// A copy's files and decisions take about as much CPU time as sending so many bytes.
-	copyCPUBytes = 256 << 10
 	// minSlotDuration is the least time for which a move keeps its slot, apart from the waits for its two decisions.
 	minSlotDuration = 100 * time.Millisecond
 )
 
-// LeastDuration estimates how long moves take, under the limits of in and the present client load. The name is released: the result is
-// no bound. copyCost counts against the rate for each snapshot. The slowest of four things sets the time:
+// EstimateDuration estimates how long moves take, under the limits of in and the present client load. copyCost counts
+// against the rate for each snapshot. The slowest of four things sets the time:
 //
-//   - The rate of each primary, which starts slowly while there are clients.
+//   - The rate of each primary.
 //   - The CPU time of each node that sends or receives. Beside clients, moves get its cpuShare.
 //   - The slots for moves. A move keeps its slot for two decisions.
 //   - The handovers of the primaries whose copies leave.
 //
 // Each plan moves one copy of a partition, and adds the time until the next one is due.
-func (m *Moves) LeastDuration(
+func (m *Moves) EstimateDuration(
 	in *Input, moves []Move, copyCost uint64, cpuShare func(ring.NodeID) float64,
 ) time.Duration {
 	if len(moves) == 0 {
@@ -34,10 +32,10 @@ func (m *Moves) LeastDuration(
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	clients := m.throttle.hasClients
-	apart, share := idleBatchInterval, 1.0
+	clients := m.hasClients
+	apart := idleBatchInterval
 	if clients {
-		apart, share = GatherForClients, throttleInitialShare
+		apart = m.busyBatchInterval()
 	}
 	var bytes, work, sent, received, handovers nodeTotals
 	var copies, parts, all uint64
@@ -65,7 +63,7 @@ func (m *Moves) LeastDuration(
 			if clients {
 				cores *= cpuShare(node)
 			}
-			work.add(node, uint64(float64(mv.Bytes+copyCPUBytes)/cores))
+			work.add(node, uint64(float64(mv.Bytes+movecost.CopyCPUBytes)/cores))
 		}
 		sent.add(primary.Node, own)
 		received.add(mv.To.Node, own)
@@ -75,8 +73,8 @@ func (m *Moves) LeastDuration(
 	// A node sends only while one of its moves has a slot.
 	senders := min(uint64(limits.maxPartsInCluster), uint64(len(received.byNode))*ofNode) * copies / max(parts, 1)
 	return time.Duration(plans)*minReplanInterval + max(
-		sendingTime(max(bytes.highest, all/max(senders, 1)), rate, share),
-		time.Duration(float64(work.highest)/movecost.BytesPerCoreSecond*float64(time.Second)),
+		time.Duration(float64(max(bytes.highest, all/max(senders, 1)))/float64(rate)*float64(time.Second)),
+		movecost.CPUTime(work.highest),
 		time.Duration(rounds)*(2*apart+minSlotDuration),
 		time.Duration(handovers.highest/maxHandoversPerNode)*handoverInterval,
 	)
@@ -85,7 +83,7 @@ func (m *Moves) LeastDuration(
 // sendsFromLog reports whether a new copy needs no snapshot. The caller must hold mu.
 func (m *Moves) sendsFromLog(primary ring.NodeID, id ring.PartitionID) bool {
 	n := m.nodes[primary]
-	if n != nil && m.throttle.hasClients {
+	if n != nil && m.hasClients {
 		return slices.Contains(n.shortLogPartitions, uint32(id))
 	}
 	return n != nil && slices.Contains(n.fullLogPartitions, uint32(id))
@@ -99,15 +97,6 @@ func (m *Moves) firstReportedCPUQuota(nodes ...ring.NodeID) float64 {
 		}
 	}
 	return 1
-}
-
-// sendingTime returns how long bytes take if the share of the rate doubles at each step of the throttle.
-func sendingTime(bytes, rate uint64, share float64) (took time.Duration) {
-	left := float64(bytes) / float64(rate) * float64(time.Second) // the time at the full rate
-	for ; share < 1 && left > share*float64(throttleStepInterval); share *= 2 {
-		left, took = left-share*float64(throttleStepInterval), took+throttleStepInterval
-	}
-	return took + time.Duration(left/min(share, 1))
 }
 
 // nodeTotals sums a figure for each node, and keeps the highest sum.

@@ -7,22 +7,23 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/movecost"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
-func TestLeastDuration(t *testing.T) {
+func TestEstimateDuration(t *testing.T) {
 	table := &ring.Table{Partitions: make([]ring.Partition, 100)}
 	moves := make([]Move, 100)
 	for i := range moves {
 		table.Partitions[i].Primary = ring.Replica{Node: []ring.NodeID{"n1", "n2"}[i%2], Store: 1}
-		moves[i] = Move{Partition: ring.PartitionID(i), To: ring.Replica{Node: "n3", Store: 1}, Bytes: 768 << 10}
+		moves[i] = Move{Partition: ring.PartitionID(i), To: ring.Replica{Node: "n3", Store: 1}, Bytes: 1<<20 - movecost.CopyCPUBytes}
 	}
 	m, share := NewMoves(), 1.0
 	shares := func(ring.NodeID) float64 { return share }
 	least := func(rate uint64, perNode, all uint32) time.Duration {
 		limits := &kringv1.Rebalance{NodeBytesPerSecond: rate, TransfersPerNode: perNode, Transfers: all}
-		return m.LeastDuration(&Input{Table: table, Rebalance: limits}, moves, 256<<10, shares) - minReplanInterval
+		return m.EstimateDuration(&Input{Table: table, Rebalance: limits}, moves, movecost.CopyCPUBytes, shares) - minReplanInterval
 	}
 	require.Equal(t, 50*time.Second, least(1<<20, 10, 100), "two nodes send 50 MiB each")
 	require.Equal(t, 10*(2*idleBatchInterval+minSlotDuration), least(1<<40, 10, 100), "n3 receives ten times ten copies")
@@ -38,11 +39,11 @@ func TestLeastDuration(t *testing.T) {
 	for _, id := range []string{"n1", "n2"} {
 		m.Heard(&kringv1.HeartbeatRequest{Id: id, CopySizes: logs}, movesBegun)
 	}
-	require.Equal(t, 37500*time.Millisecond, least(1<<20, 10, 100), "without clients, the copies come from the logs")
+	require.Equal(t, 43750*time.Millisecond, least(1<<20, 10, 100), "without clients, the copies come from the logs")
 
-	m.throttle.hasClients = true
-	require.InDelta(t, 53, least(1<<20, 10, 100).Seconds(), 0.1, "the slow start")
-	require.Equal(t, 50*(2*GatherForClients+minSlotDuration), least(1<<40, 200, 200), "n3 receives two copies at once")
+	m.hasClients = true
+	require.InDelta(t, 50, least(1<<20, 10, 100).Seconds(), 0.1, "beside clients, they come as snapshots")
+	require.Equal(t, 50*(4*GatherForClients+minSlotDuration), least(1<<40, 200, 200), "n3 receives two copies at once")
 	m.Heard(&kringv1.HeartbeatRequest{Id: "n3", Delays: &kringv1.Delays{Millicores: 10}}, movesBegun)
 	require.InDelta(t, 100, least(1<<40, 200, 200).Seconds(), 0.1, "a small node with few requests")
 	share = 0.4
@@ -52,14 +53,14 @@ func TestLeastDuration(t *testing.T) {
 	for i := range moves {
 		in.Measured[ring.PartitionID(i)], moves[i].Bytes = 1, 1
 	}
-	tiny := m.LeastDuration(in, moves, 0, shares)
-	in.Measured[0] = 200 << 10
-	require.Equal(t, tiny, m.LeastDuration(in, moves, 0, shares), "a larger copy does not slow the tiny ones down")
+	tiny := m.EstimateDuration(in, moves, 0, shares)
+	in.Measured[0] = 300 << 10
+	require.Equal(t, tiny, m.EstimateDuration(in, moves, 0, shares), "a larger copy does not slow the tiny ones down")
 
 	for i := range moves {
 		moves[i].From, moves[i].To = table.Partitions[0].Primary, ring.Replica{}
 	}
-	m.throttle.hasClients = false
+	m.hasClients = false
 	require.Equal(t, handoverInterval, least(1<<40, 200, 200), "n1 hands over 50 partitions")
 }
 
@@ -82,7 +83,7 @@ func TestSmallCopiesShareSlots(t *testing.T) {
 		}
 		return m.moveCounts.Begun, len(from)
 	}
-	for bytes, want := range map[uint64]int{0: 64, 200 << 10: 64, 3 << 20: 16, 1 << 30: 8} {
+	for bytes, want := range map[uint64]int{1 << 20: 52, 3 << 20: 20, 1 << 30: 8} {
 		copies, senders := begun(bytes, true, nil)
 		require.Equal(t, []int{want, 5}, []int{copies, senders}, "%d bytes", bytes)
 	}
@@ -92,8 +93,22 @@ func TestSmallCopiesShareSlots(t *testing.T) {
 	require.Equal(t, 1, copies, "an operator has lowered the limit")
 
 	hasClients = true
-	for bytes, want := range map[uint64]int{20 << 10: 64, 200 << 10: 16, 1 << 30: 2} {
+	for bytes, want := range map[uint64]int{20 << 10: 64, 200 << 10: 64, 3 << 20: 5, 1 << 30: 2} {
 		copies, _ := begun(bytes, true, nil)
 		require.Equal(t, want, copies, "%d bytes, beside clients", bytes)
 	}
+}
+
+func TestJoinerLearnsWhichCopiesItWillNotServe(t *testing.T) {
+	table := joined(fiveNodes(t, 64), "n6")
+	m, err := Make(inputOf(table, viewOf(table, Healthy), nil))
+	require.NoError(t, err)
+	var want []uint32
+	for id, target := range m.targets {
+		if state.NamesNode(target.holders, "n6") && target.primary.Node != "n6" {
+			want = append(want, uint32(id))
+		}
+	}
+	require.NotEmpty(t, want)
+	require.Equal(t, want, m.futureFollowers["n6"])
 }

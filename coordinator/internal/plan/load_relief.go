@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -30,7 +31,7 @@ func (m *Plan) sortByLoadRelief(in *Input, queues [][]ring.PartitionID) {
 			if m.targets[id].primary == to {
 				relief += (1 - followerLoadFraction) * (loads[in.Table.Partitions[id].Primary.Node] - loads[to.Node])
 			}
-			reliefs[id] = relief * weights[id] / float64(in.copyBytesOf(id)+copyCPUBytes)
+			reliefs[id] = relief * weights[id] / float64(in.copyBytesOf(id)+movecost.CopyCPUBytes)
 		}
 		slices.SortStableFunc(queue, func(a, b ring.PartitionID) int { return cmp.Compare(reliefs[b], reliefs[a]) })
 	}

@@ -18,10 +18,20 @@ const (
 	moveIdleTimeout       = 5 * time.Second
 	moveReportTTL         = 3 * time.Second // the moves of a node that is silent for this long are no longer reported
 	limitsRefreshInterval = 200 * time.Millisecond
+	minClientLoad         = 20 // with fewer small requests a second, moves do not make way for clients
 )
 
 // reasonRereplication is the reason of a move whose partition lacks copies.
 const reasonRereplication = "repair"
+
+// urgency says what the moves in progress are for. The highest one counts.
+type urgency uint8
+
+const (
+	urgencyNormal        urgency = iota
+	urgencyRereplication         // a partition lacks copies
+	urgencyWritesBlocked         // a partition takes no writes until it has another copy
+)
 
 // Moves holds the leader's knowledge about moves, and their rate limits. It comes from heartbeats and is only in
 // memory. A new leader starts without it. Until that leader sends limits, nodes keep the last ones.
@@ -34,17 +44,15 @@ type Moves struct {
 	lastMoveReport     time.Time
 	lastRefresh        time.Time
 	lastThrottleUpdate time.Time
-	tableVersion       uint64 // version of the partition map at the last Look
-	recentLatency      latencySummary
+	tableVersion       uint64                   // version of the partition map at the last Look
+	hasClients, moving bool                     // at the last update of the throttle
+	futureFollowers    map[ring.NodeID][]uint32 // see SetFutureFollowers
 	settings           *kringv1.Rebalance
 	rereplications     map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by sender and joiner; sorted
 	urgency            urgency
 	bottleneck         bottleneck   // found at the last update of the throttle
 	accounts           moveAccounts // collected at the last Look
 	pace               Pace
-
-	// One observes the requests that have a latency, and the other the nodes' work for clients.
-	requestSteadiness, loadSteadiness steadyLoadDetector
 }
 
 // nodeMoveStats holds the reports of one node.
@@ -80,10 +88,11 @@ func (m *Moves) Forget(now time.Time) {
 	defer m.mu.Unlock()
 	clear(m.nodes)
 	m.throttle, m.lastThrottleUpdate, m.bottleneck, m.accounts = throttle{rateShare: 1}, time.Time{}, bottleneck{}, nil
-	m.lastMoveReport, m.lastRefresh, m.tableVersion, m.recentLatency, m.settings, m.rereplications = time.Time{}, time.Time{}, 0, latencySummary{}, nil, nil
+	m.lastMoveReport, m.lastRefresh, m.tableVersion = time.Time{}, time.Time{}, 0
+	m.settings, m.rereplications, m.futureFollowers = nil, nil, nil
+	m.hasClients, m.moving = false, false
 	m.clientLatency.reset(now)
 	m.clientFigures = clientFigures{}
-	m.requestSteadiness, m.loadSteadiness = steadyLoadDetector{}, steadyLoadDetector{}
 	m.pace.reset()
 }
 
@@ -96,11 +105,6 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	defer m.mu.Unlock()
 	m.clientLatency.add(req.GetLatency(), now)
 	m.clientFigures.add(req, now)
-	var answered uint64
-	for _, count := range req.GetLatency().GetCounts() {
-		answered += count
-	}
-	m.requestSteadiness.add(answered, now)
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY {
 		return
 	}
@@ -112,7 +116,6 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	}
 	n.lastHeartbeat, n.load = now, req.GetLoad()
 	n.receivedBytes.add(now, req.GetTransferBytesReceived())
-	m.loadSteadiness.add(req.GetClientLoad()-min(n.clientLoad.newest.total, req.GetClientLoad()), now)
 	n.clientLoad.add(now, req.GetClientLoad())
 	n.times.add(req, now)
 	if sizes := req.GetCopySizes(); sizes.GetSurvey() != 0 {
@@ -179,22 +182,37 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 		return
 	}
 	m.clientFigures.refresh(now)
-	m.lastThrottleUpdate, m.recentLatency, m.bottleneck = now, m.clientLatency.summarize(time.Time{}, now, 0), m.findBottleneck(now)
-	m.throttle.update(throttleInput{
-		now: now, settings: settings.GetGuard(), moving: !m.lastMoveReport.IsZero() && now.Sub(m.lastMoveReport) < moveIdleTimeout,
-		urgency: m.urgency, load: m.clientLoad(now), cpuBusy: m.bottleneck.cpuBusy && m.bottleneck.kind != bottleneckLink,
-		bursty:        !m.requestSteadiness.isSteady(now) && !m.loadSteadiness.isSteady(now),
-		usedShare:     m.bytesPerSender(now) / float64(settings.GetNodeBytesPerSecond()),
-		recentLatency: m.recentLatency, latencySinceStep: m.clientLatency.summarize(m.throttle.stepEffectiveAt(), now, m.throttle.threshold),
-	})
+	m.lastThrottleUpdate, m.bottleneck = now, m.findBottleneck(now)
+	m.hasClients = !settings.GetGuard().GetOff() && m.clientLoad(now) >= minClientLoad
+	m.moving = now.Sub(m.lastMoveReport) < moveIdleTimeout
+	in := throttleInput{now: now, moving: m.moving}
+	if p99 := time.Duration(settings.GetGuard().GetP99Micros()) * time.Microsecond; p99 > 0 && m.hasClients {
+		in.threshold, in.latencySinceStep = p99, m.clientLatency.summarize(m.throttle.stepEffectiveAt(), now)
+		in.usedShare = m.bytesPerSender(now) / float64(settings.GetNodeBytesPerSecond())
+	}
+	if m.urgency > urgencyNormal {
+		in.threshold, in.usedShare = in.threshold*rereplicationTolerance, 0 // so a cut only halves the share
+	}
+	m.throttle.update(in)
 }
 
-// clientLoad returns the work of all nodes for clients, in small requests a second. The caller must hold mu.
+// clientLoad returns the work of all nodes for clients, in small requests a second. Not all calls have a latency, so
+// the number of latencies is only a lower bound. The caller must hold mu.
 func (m *Moves) clientLoad(now time.Time) (sum float64) {
 	for _, n := range m.nodes {
 		sum += n.clientLoad.perSecond(now)
 	}
-	return sum
+	if sum >= minClientLoad {
+		return sum
+	}
+	return max(sum, m.clientLatency.summarize(time.Time{}, now).perSecond)
+}
+
+// SetFutureFollowers takes the result of Planner.FutureFollowers, for the answers to heartbeats.
+func (m *Moves) SetFutureFollowers(byNode map[ring.NodeID][]uint32) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.futureFollowers = byNode
 }
 
 // maxUrgency returns the highest need among the moves that nodes report. A joiner that is down or sidelined reports none. A move
@@ -265,14 +283,11 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 		RepairBytesPerSecond: max(uint64(full*repairs), m.settings.GetRepairFloorBytesPerSecond(), 1),
 		Transfers:            m.settings.GetTransfersPerNode(),
 		Repairs:              m.rereplications[id],
+		FutureFollowers:      m.futureFollowers[id],
+		Throttled:            m.throttle.rateShare < 1,
 	}
-	if m.throttle.hasClients {
-		// The rate alone would not protect the link of a joiner, because it limits each of many senders.
-		// Busy nodes get all slots, because their snapshots mostly wait for the disk and a processor.
-		slots := min(max(moves, repairs)/throttleBusyMinShare, 1)
-		limits.Transfers = max(uint32(float64(limits.Transfers)*slots), 1)
-		limits.TimePermille = 1 // there are clients
-		limits.Throttled = m.throttle.rateShare < 1
+	if m.hasClients {
+		limits.TimePermille = 1
 	}
 	return limits
 }
@@ -379,25 +394,36 @@ func phaseText(p kringv1.TransferProgress_Phase) string {
 // A majority of the coordinators syncs every decision. Then every node and gateway receives it and builds a new
 // partition map. Without batching, moves caused 80 decisions a second, which took more CPU time than the moves
 // themselves. So changes that can wait (ring.CanWait) are decided together, and the planner's steps have the same
-// interval. The interval is usually too short to notice. While clients send requests, it is longer.
+// interval. The interval is usually too short to notice. While clients send requests, it is longer, and a node
+// with less than a core stretches it, because a decision costs every node the same CPU time.
 const (
 	idleBatchInterval = 20 * time.Millisecond
 	GatherForClients  = 100 * time.Millisecond
+	maxBatchInterval  = 500 * time.Millisecond // a primary repeats its request after a second
 )
 
 // HasClients reports whether moves make way for the requests of clients.
 func (m *Moves) HasClients() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.throttle.hasClients
+	return m.hasClients
 }
 
 // GatherFor returns the interval between decisions about moves.
 func (m *Moves) GatherFor() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.throttle.throttling {
-		return GatherForClients
+	if m.hasClients && m.moving {
+		return m.busyBatchInterval()
 	}
 	return idleBatchInterval
+}
+
+// busyBatchInterval returns the interval between decisions beside clients. The caller must hold mu.
+func (m *Moves) busyBatchInterval() time.Duration {
+	millicores := uint32(1000)
+	for _, n := range m.nodes {
+		millicores = min(cmp.Or(n.times.delays.GetMillicores(), millicores), millicores)
+	}
+	return min(GatherForClients*1000/time.Duration(millicores), maxBatchInterval)
 }

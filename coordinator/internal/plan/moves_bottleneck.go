@@ -42,9 +42,8 @@ func (t *moveTimes) isCPUBusy() bool {
 
 // bottleneck is what the moves wait for.
 type bottleneck struct {
-	kind    bottleneckKind
-	node    ring.NodeID
-	cpuBusy bool // a node that works for moves is busy
+	kind bottleneckKind
+	node ring.NodeID
 }
 
 type bottleneckKind uint8
@@ -62,11 +61,10 @@ const (
 func (m *Moves) findBottleneck(now time.Time) bottleneck {
 	var own, link bottleneck
 	var longestOwn, longestLink, allOwn float64
-	busy := false
 	for _, id := range slices.Sorted(maps.Keys(m.nodes)) {
 		t := &m.nodes[id].times
 		rate, work, receive := t.rateLimitWait.recentRate(now), t.workTime.recentRate(now), t.receiveWait.recentRate(now)
-		allOwn, busy = allOwn+rate+work, busy || rate+work+receive > 0 && t.isCPUBusy()
+		allOwn += rate + work
 		if rate > longestOwn {
 			own, longestOwn = bottleneck{kind: bottleneckRate, node: id}, rate
 		}
@@ -85,7 +83,6 @@ func (m *Moves) findBottleneck(now time.Time) bottleneck {
 	case allOwn < longestLink/2:
 		found = link
 	}
-	found.cpuBusy = busy
 	return found
 }
 
@@ -112,7 +109,7 @@ func (m *Moves) describeBottleneck() string {
 		switch d := m.nodes[node].times.delays; {
 		case d.GetCpuPercent() < busyCPUPercent && d.GetSyncMicros() > slowSyncMicros:
 			return fmt.Sprintf("the disk of %s", node)
-		case g.hasClients && m.nodes[node].times.isCPUBusy():
+		case m.hasClients && m.nodes[node].times.isCPUBusy():
 			return fmt.Sprintf("%s, which is busy with requests", node)
 		}
 		return fmt.Sprintf("the processor of %s", node)

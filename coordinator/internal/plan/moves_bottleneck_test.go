@@ -45,7 +45,6 @@ func TestWhatLimitsTheMoves(t *testing.T) {
 			}
 			m.Look(table, viewOf(table, Healthy), settings, now)
 		}
-		require.Equal(t, c.sender.cpuPercent == 99, m.bottleneck.cpuBusy, "%s: its own moves do not make a node busy", want)
 		var r kringv1.GetRebalanceResponse
 		m.Report(&r, now)
 		require.Equal(t, want, r.GetLimitedBy())

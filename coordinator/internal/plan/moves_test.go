@@ -152,12 +152,6 @@ func TestLimits(t *testing.T) {
 	look(viewOf(table, Failed, "n2"), 1, 20_000, moving)
 	require.Equal(t, []uint32{1}, m.Limits(other).Repairs, "one of its copies has failed")
 	require.Positive(t, m.Limits("n5").BytesPerSecond)
-
-	table.Partitions[0].Joining = nil
-	look(viewOf(table, Healthy), 1, 20_000, moving)
-	require.EqualValues(t, 1, m.Limits("n4").Transfers, "the joiner fetches from one sender at a time")
-	look(viewOf(table, Healthy), 90, 1000, moving)
-	require.EqualValues(t, state.DefaultTransfersPerNode, m.Limits("n4").Transfers)
 }
 
 // TestRereplicationsRespectClients has only Go clients, whose latencies a node reports.
@@ -186,7 +180,6 @@ func TestRereplicationsRespectClients(t *testing.T) {
 
 	l = after(20, 300_000)
 	require.EqualValues(t, 512<<10, l.RepairBytesPerSecond, "it yields, and does not stop")
-	require.EqualValues(t, 1, l.Transfers)
 
 	settings.RepairFloorBytesPerSecond = 3 << 20
 	require.EqualValues(t, 3<<20, after(1, 300_000).RepairBytesPerSecond, "the operator's floor holds")
@@ -228,6 +221,12 @@ func TestMeter(t *testing.T) {
 func TestGatherFor(t *testing.T) {
 	m := NewMoves()
 	require.Equal(t, idleBatchInterval, m.GatherFor())
-	m.throttle.throttling = true
+	m.hasClients, m.moving = true, true
 	require.Equal(t, GatherForClients, m.GatherFor())
+	for millicores, want := range map[uint32]time.Duration{
+		4000: GatherForClients, 500: 2 * GatherForClients, 10: maxBatchInterval,
+	} {
+		m.Heard(&kringv1.HeartbeatRequest{Id: "n1", Delays: &kringv1.Delays{Millicores: millicores}}, movesBegun)
+		require.Equal(t, want, m.GatherFor())
+	}
 }

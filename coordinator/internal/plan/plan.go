@@ -71,6 +71,7 @@ type Plan struct {
 	tableVersion     uint64                            // version of the partition map for which the targets were computed
 	changes          []*kringv1.ChangePartitionCommand // the changes to decide now
 	desiredPrimaries []PrimaryWish                     // all planned handovers; Handovers chooses the ones to request now
+	futureFollowers  map[ring.NodeID][]uint32          // see Planner.FutureFollowers
 	moveCounts       Counts
 	nodeTargets      []ring.NodeTarget // the final copies of each node, sorted by node
 	staleness        staleness         // whether the targets still fit

@@ -47,6 +47,14 @@ func (p *Planner) Steps() ([]*kringv1.ChangePartitionCommand, []PrimaryWish, Cou
 	return p.plan.changes, p.plan.desiredPrimaries, p.plan.moveCounts
 }
 
+// FutureFollowers returns the partitions that each node will join without becoming their primary. It need not cache
+// their values. There must be a plan, and the result must not be modified.
+func (p *Planner) FutureFollowers() map[ring.NodeID][]uint32 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.plan.futureFollowers
+}
+
 // Targets returns what the plan leaves each node with, sorted by node; nil: there is no plan. The result must not be modified.
 func (p *Planner) Targets() []ring.NodeTarget {
 	p.mu.Lock()

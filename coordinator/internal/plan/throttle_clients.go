@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"math"
 	"time"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
@@ -12,6 +11,7 @@ import (
 // Gateways report the latencies of their clients, and nodes those of Go clients. They are merged in time slots, and
 // dropped with their bucket.
 const (
+	latencyWindow         = 5 * time.Second
 	latencyBucketDuration = 250 * time.Millisecond
 	numLatencyBuckets     = int(latencyWindow/latencyBucketDuration) + 1 // one more, because the newest is incomplete
 	maxLatencyMicros      = int64(time.Minute / time.Microsecond)
@@ -24,20 +24,9 @@ const (
 
 // latencySummary summarizes the latency of client requests in a period.
 type latencySummary struct {
-	requests        uint64
-	perSecond       float64
-	errorsPerSecond float64
-	p50, p99        time.Duration
-	// trimmedLate counts the requests that took longer than a threshold, and trimmedTotal counts all requests. Both
-	// omit the bucket with the most late requests: a single disk stall delays all requests at that moment, with or
-	// without moves.
-	trimmedLate, trimmedTotal uint64
-}
-
-// exceedsThreshold reports whether more requests were late than a p99 at the threshold explains, by two standard deviations.
-func (s latencySummary) exceedsThreshold() bool {
-	expected := float64(s.trimmedTotal) / 100
-	return float64(s.trimmedLate) > expected+2*math.Sqrt(expected)
+	requests  uint64
+	perSecond float64
+	p50, p99  time.Duration
 }
 
 // latencyTracker merges the reports of the last latencyWindow.
@@ -50,7 +39,6 @@ type latencyTracker struct {
 type latencyBucket struct {
 	number    int64 // Unix time divided by latencyBucketDuration
 	histogram *hdr.Histogram
-	failed    uint64
 }
 
 func newClientHistogram() *hdr.Histogram { return hdr.New(1, maxLatencyMicros, histogramDigits) }
@@ -58,7 +46,7 @@ func newClientHistogram() *hdr.Histogram { return hdr.New(1, maxLatencyMicros, h
 // add adds the report of one heartbeat. It ignores a report that covers more time than the window, because its requests
 // may be too old.
 func (t *latencyTracker) add(counts *kringv1.LatencyCounts, now time.Time) {
-	if counts == nil || counts.GetOverMillis() > uint64(latencyWindow.Milliseconds()) ||
+	if len(counts.GetCounts()) == 0 || counts.GetOverMillis() > uint64(latencyWindow.Milliseconds()) ||
 		len(counts.GetUpperMicros()) != len(counts.GetCounts()) || len(counts.GetCounts()) > maxLatencyBars {
 		return
 	}
@@ -70,9 +58,7 @@ func (t *latencyTracker) add(counts *kringv1.LatencyCounts, now time.Time) {
 	if slot.number != number {
 		slot.number = number
 		slot.histogram.Reset()
-		slot.failed = 0
 	}
-	slot.failed += min(counts.GetFailed(), maxLatencyCount)
 	for i, upper := range counts.GetUpperMicros() {
 		if n := counts.GetCounts()[i]; n <= maxLatencyCount {
 			// The value is always in range, so there is no error.
@@ -83,9 +69,8 @@ func (t *latencyTracker) add(counts *kringv1.LatencyCounts, now time.Time) {
 
 func bucketNumber(t time.Time) int64 { return t.UnixNano() / int64(latencyBucketDuration) }
 
-// summarize summarizes the reports between from and now, but none older than the window. Requests that took longer than
-// threshold are late.
-func (t *latencyTracker) summarize(from, now time.Time, threshold time.Duration) latencySummary {
+// summarize summarizes the reports between from and now, but none older than the window.
+func (t *latencyTracker) summarize(from, now time.Time) latencySummary {
 	oldest := now.Add(-latencyWindow)
 	if from.After(oldest) {
 		oldest = from
@@ -95,45 +80,25 @@ func (t *latencyTracker) summarize(from, now time.Time, threshold time.Duration)
 		oldest = t.startedAt
 		first = bucketNumber(oldest) // this bucket has no older reports
 	}
-	all := newClientHistogram()
+	var all *hdr.Histogram // an idle cluster needs none
 	var wait latencySummary
-	var failed, late, most, there uint64 // there: all requests of the bucket with the most late ones
 	for i := range t.buckets {
 		if s := &t.buckets[i]; s.histogram != nil && s.number >= first && s.number <= last {
-			_ = all.Merge(s.histogram) // the histograms have the same layout, so no value is dropped
-			failed += s.failed
-			n := countAbove(s.histogram, threshold)
-			late += n
-			if n > most {
-				most, there = n, uint64(s.histogram.TotalCount())
+			if all == nil {
+				all = newClientHistogram()
 			}
+			_ = all.Merge(s.histogram) // the histograms have the same layout, so no value is dropped
 		}
 	}
-	span := max(now.Sub(oldest), latencyBucketDuration)
-	wait.errorsPerSecond = float64(failed) / span.Seconds()
-	wait.requests = uint64(all.TotalCount())
-	wait.trimmedLate, wait.trimmedTotal = late-most, wait.requests-there
-	if wait.requests == 0 {
+	if all == nil || all.TotalCount() == 0 {
 		return wait
 	}
+	span := max(now.Sub(oldest), latencyBucketDuration)
+	wait.requests = uint64(all.TotalCount())
 	wait.perSecond = float64(wait.requests) / span.Seconds()
 	quantiles := all.ValueAtPercentilesSlice([]float64{50, 99})
 	wait.p50, wait.p99 = time.Duration(quantiles[0])*time.Microsecond, time.Duration(quantiles[1])*time.Microsecond
 	return wait
-}
-
-// countAbove counts the requests above the threshold. It returns 0 without a threshold.
-func countAbove(h *hdr.Histogram, threshold time.Duration) uint64 {
-	if threshold == 0 {
-		return 0
-	}
-	above := int64(0)
-	for _, bar := range h.Distribution() {
-		if bar.From > threshold.Microseconds() {
-			above += bar.Count
-		}
-	}
-	return uint64(above)
 }
 
 // reset drops all reports.

@@ -39,10 +39,7 @@ type Store interface {
 }
 
 // Snapshot is an open snapshot of the store.
-type Snapshot interface {
-	Seq() uint64
-	Bytes() uint64
-}
+type Snapshot interface{ Seq() uint64 }
 
 // RetainingSnapshot is a Snapshot that knows how many bytes of overwritten and deleted data it keeps on the disk, apart from the log.
 type RetainingSnapshot interface{ Kept() uint64 }

@@ -51,7 +51,6 @@ func (s *sender) Space() (free, full uint64, ok bool) {
 type snapshotAt uint64
 
 func (s snapshotAt) Seq() uint64 { return uint64(s) }
-func (snapshotAt) Bytes() uint64 { return 0 }
 
 func newSender(disk uint64) *sender {
 	s := &sender{now: time.Now(), last: 10, disk: disk, joiner: replica.JoinerStatus{Replica: other, Snapshot: true}, table: &ring.Table{

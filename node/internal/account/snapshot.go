@@ -7,7 +7,13 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
+// minAgeToMeasure is the age from which the account includes what a snapshot keeps in the store's tables. Measuring that
+// costs more than sending a small copy.
+const minAgeToMeasure = 3 * time.Second
+
+// OutgoingSnapshot is a snapshot in the account of its joiner.
 type OutgoingSnapshot struct {
+	openedAt      time.Time
 	tracker       *Tracker
 	key           moveKey
 	snapshot      Snapshot
@@ -19,7 +25,10 @@ type OutgoingSnapshot struct {
 
 // BeginSnapshot enters a snapshot into the account of its joiner. The caller must call End before it closes the snapshot.
 func (tr *Tracker) BeginSnapshot(id ring.PartitionID, joiner ring.Replica, snapshot Snapshot) *OutgoingSnapshot {
-	s := &OutgoingSnapshot{tracker: tr, key: moveKey{id, joiner}, snapshot: snapshot, size: max(snapshot.Bytes(), tr.cfg.CopyBytes(id)), abandoned: make(chan struct{})}
+	s := &OutgoingSnapshot{
+		tracker: tr, key: moveKey{id, joiner}, snapshot: snapshot, size: tr.cfg.CopyBytes(id),
+		abandoned: make(chan struct{}), openedAt: time.Now(),
+	}
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	m := &move{snapshot: s, pinsLog: true, joinerSeq: snapshot.Seq(), lastAnsweredAt: time.Now(), lagShrankAt: time.Now()}
@@ -58,7 +67,7 @@ func (s *OutgoingSnapshot) End(whole bool) {
 func (s *OutgoingSnapshot) takeProgress() (sent, left, kept uint64) {
 	all := s.sentBytes.Load()
 	sent, s.reportedBytes = all-s.reportedBytes, all
-	if keeper, ok := s.snapshot.(RetainingSnapshot); ok {
+	if keeper, ok := s.snapshot.(RetainingSnapshot); ok && time.Since(s.openedAt) >= minAgeToMeasure {
 		kept = keeper.Kept()
 	}
 	return sent, max(s.size-min(s.size, all), all/16, 1), kept

@@ -38,7 +38,7 @@ type Config struct {
 	Position      func(ring.PartitionID) (replica.Position, bool) // false: the node is not the open primary
 	WaitForBudget func(ctx context.Context, bytes int) error      // waits for the rate limit of moves, and takes bytes from it
 	ChargeBudget  func(bytes int)                                 // takes bytes from that limit, even if that overdraws it
-	ThrottledRate func() uint64                                   // that limit while the throttle lowers it, or 0
+	ThrottledRate func() uint64                                   // that limit while clients lower it, or 0
 	// DiskHistories returns the history of this data directory. brief omits the earlier starts.
 	DiskHistories func(t *ring.Table, brief bool) []*kringv1.DiskHistory
 }

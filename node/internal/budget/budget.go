@@ -1,6 +1,6 @@
-// Package budget limits what a node spends on moves: bytes a second, and pauses between chunks while there are clients.
-// The coordinators send the limits in their answers to heartbeats, and they stay in force until new ones arrive.
-// docs/internals/moves.md explains how they find them.
+// Package budget limits what a node spends on moves, backups and checks: bytes a second, and CPU time while there are
+// clients. The coordinators send the limits of bytes in their answers to heartbeats, and these stay in force until new
+// ones arrive. The node finds the share of its CPU time itself (cpu.go). docs/internals/moves.md has the reasons.
 package budget
 
 import (
@@ -14,7 +14,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/node/internal/pacer"
@@ -27,11 +26,11 @@ const (
 	// ChunkBytes is the size of the items in one message of a snapshot, unless one item is larger.
 	ChunkBytes = 256 << 10
 
-	defaultConcurrentSnapshots = 2 // see MaxConcurrentSnapshots
+	defaultConcurrentStreams = 2 // see MaxConcurrentStreams
 
-	// A busy Go process polls the network only every 10 ms, so requests would starve without a pause after each chunk.
-	// A chunk of tiny items takes longer, and gets pausePerItem for each.
-	chunkPause, pausePerItem = time.Millisecond, time.Microsecond
+	// NoPartition stands for backups, restores and checks. They share the limit of bytes with moves, and never that of
+	// re-replications.
+	NoPartition = ring.PartitionID(ring.MaxPartitions)
 
 	// burstDuration is how long unused bytes are saved up. A busy node wakes a move late, and the move would otherwise lose them.
 	burstDuration   = 100 * time.Millisecond
@@ -50,9 +49,11 @@ type Budget struct {
 	moveBucket          tokenBucket
 	rereplicationBucket tokenBucket
 	minRateBuckets      map[ring.PartitionID]*tokenBucket // see SetMinRates
+	sideJobBucket       tokenBucket                       // limits the CPU time of NoPartition, in bytes
+	cpuShare, cores     float64                           // see ObserveCPU
 
 	rateWaitNanos, yieldNanos, workNanos, receiveNanos atomic.Int64 // see Times
-	chunkBytes                                         atomic.Int64 // see TakeCPUTime
+	cpuNanos                                           atomic.Int64 // see TakeCPUTime
 }
 
 // tokenBucket is a token bucket that may be overdrawn, so that no message is too large to be sent.
@@ -79,10 +80,12 @@ func (b *tokenBucket) setRate(rate float64, now time.Time) {
 
 // New returns a Budget without limits.
 func New(p *pacer.Pacer) *Budget {
-	return &Budget{
-		pacer: p, limitsChanged: make(chan struct{}),
+	b := &Budget{
+		pacer: p, limitsChanged: make(chan struct{}), cpuShare: movecost.MinShare, cores: 1,
 		movePause: make(chan struct{}, 1), rereplicationPause: make(chan struct{}, 1),
 	}
+	b.applyCPUShare()
+	return b
 }
 
 // SetLimits sets the limits, unless they are nil. Moves that wait for bytes use them at once. It reports whether they have changed.
@@ -97,6 +100,7 @@ func (b *Budget) SetLimits(limits *kringv1.TransferLimits) bool {
 	b.rereplicationBucket.setRate(float64(limits.GetRepairBytesPerSecond()), now)
 	close(b.limitsChanged)
 	b.currentLimits, b.limitsChanged = limits, make(chan struct{})
+	b.applyCPUShare()
 	return true
 }
 
@@ -126,9 +130,9 @@ func (b *Budget) limits() *kringv1.TransferLimits {
 	return b.currentLimits
 }
 
-// MaxConcurrentSnapshots returns how many snapshots the node may receive at once.
-func (b *Budget) MaxConcurrentSnapshots() int {
-	return cmp.Or(int(b.limits().GetTransfers()), defaultConcurrentSnapshots)
+// MaxConcurrentStreams returns how many streams of snapshots the node may receive at once.
+func (b *Budget) MaxConcurrentStreams() int {
+	return cmp.Or(int(b.limits().GetTransfers()), defaultConcurrentStreams)
 }
 
 // HasClients reports whether the coordinators pace moves for the sake of clients.
@@ -136,18 +140,37 @@ func (b *Budget) HasClients() bool {
 	return b.limits().GetTimePermille() > 0
 }
 
-// ThrottledRate returns the bytes a second of moves while the throttle lowers them, or 0.
+// ThrottledRate returns the bytes a second of NoPartition while clients lower them, or 0.
 func (b *Budget) ThrottledRate() uint64 {
-	if limits := b.limits(); limits.GetThrottled() {
-		return limits.GetBytesPerSecond()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	limit := b.currentLimits.GetBytesPerSecond()
+	switch byCPU := uint64(b.sideJobBucket.rate); {
+	case byCPU > 0 && byCPU < limit:
+		return byCPU
+	case b.currentLimits.GetThrottled():
+		return limit
 	}
 	return 0
+}
+
+// Rate returns the limit of a partition's moves in bytes a second; 0: there is none.
+func (b *Budget) Rate(id ring.PartitionID) uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return uint64(b.sharedBucket(id).rate)
+}
+
+// IsFutureFollower reports whether the coordinators plan another primary for a partition that this node joins.
+func (b *Budget) IsFutureFollower(id ring.PartitionID) bool {
+	_, found := slices.BinarySearch(b.limits().GetFutureFollowers(), uint32(id))
+	return found
 }
 
 // NextChunkBytes returns the size of the next chunk of a snapshot. With larger chunks, a re-replication gets more of a busy node.
 func (b *Budget) NextChunkBytes(id ring.PartitionID) int {
 	if b.HasClients() && !b.IsRereplication(id) {
-		return knob.Value("move.chunk-bytes", movecost.BusyChunkBytes)
+		return knob.Value("move.chunk-bytes", busyChunkBytes)
 	}
 	return knob.Value("move.chunk-bytes", ChunkBytes)
 }
@@ -163,6 +186,9 @@ func isRereplication(limits *kringv1.TransferLimits, id ring.PartitionID) bool {
 // waitTime returns how long a partition must wait for bytes. mu must be held.
 func (b *Budget) waitTime(id ring.PartitionID) time.Duration {
 	wait := b.sharedBucket(id).refill(time.Now())
+	if id == NoPartition {
+		return max(wait, b.sideJobBucket.refill(time.Now()))
+	}
 	if own := b.minRateBuckets[id]; own != nil {
 		return min(wait, own.refill(time.Now()))
 	}
@@ -181,6 +207,10 @@ func (b *Budget) sharedBucket(id ring.PartitionID) *tokenBucket {
 // be held.
 func (b *Budget) charge(id ring.PartitionID, bytes int) {
 	shared, own := b.sharedBucket(id), b.minRateBuckets[id]
+	if id == NoPartition {
+		b.sideJobBucket.refill(time.Now())
+		b.sideJobBucket.debtBytes += float64(bytes)
+	}
 	if shared.refill(time.Now()) == 0 || own == nil {
 		shared.debtBytes += float64(bytes)
 	}
@@ -231,37 +261,6 @@ func (b *Budget) Acquire(ctx context.Context, id ring.PartitionID, bytes int, ev
 		}
 		b.rateWaitNanos.Add(int64(time.Since(began)))
 	}
-}
-
-// Yield pauses after a chunk of so many items and bytes, if there are clients. took is the chunk's time. It is only
-// reported, because it includes waits for the disk, for locks and for a processor, in which requests have run.
-func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, items, bytes int, took time.Duration) {
-	b.workNanos.Add(int64(took))
-	if items == 0 {
-		return
-	}
-	b.chunkBytes.Add(int64(max(bytes, b.NextChunkBytes(id))))
-	if !b.HasClients() {
-		return
-	}
-	b.pacer.RecordMove()
-	turn, began := b.movePause, time.Now()
-	if b.IsRereplication(id) {
-		turn = b.rereplicationPause
-	}
-	select {
-	case <-ctx.Done():
-	case turn <- struct{}{}:
-		backoff.Sleep(ctx, max(chunkPause, time.Duration(items)*pausePerItem))
-		<-turn
-	}
-	b.yieldNanos.Add(int64(time.Since(began)))
-}
-
-// TakeCPUTime estimates the CPU time of snapshots since the last call. A chunk counts at least as a full one, which
-// covers the fixed costs of a small copy.
-func (b *Budget) TakeCPUTime() time.Duration {
-	return time.Duration(float64(b.chunkBytes.Swap(0)) / movecost.BytesPerCoreSecond * float64(time.Second))
 }
 
 // RecordReceiveTime counts the time for which a joiner has waited for a chunk.

@@ -142,38 +142,6 @@ func TestPaceOfLinks(t *testing.T) {
 	})
 }
 
-func TestPauseFollowsTheItemsAndNotTheWaits(t *testing.T) {
-	const ms = time.Millisecond
-	for name, c := range map[string]struct {
-		items       int
-		took, pause time.Duration
-	}{
-		"an ordinary chunk":        {120, ms, ms},
-		"one that waited for long": {120, time.Second, ms},
-		"tiny items":               {3000, ms, 3 * ms},
-		"no items":                 {0, time.Second, 0},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			b, began := New(pacer.New()), time.Now()
-			b.SetLimits(&kringv1.TransferLimits{TimePermille: 600})
-			b.Yield(t.Context(), 1, c.items, 100, c.took)
-			require.Equal(t, c.pause, time.Since(began), name)
-			require.EqualValues(t, c.pause.Microseconds(), b.Times().GetYieldMicros(), name)
-			require.EqualValues(t, c.took.Microseconds(), b.Times().GetWorkMicros(), name)
-			require.InDelta(t, min(c.items, 1)*1250, b.TakeCPUTime().Microseconds(), 1, "%s: waits are no CPU time",
-				name)
-			require.Zero(t, b.TakeCPUTime())
-		})
-	}
-}
-
-// A large value is not split. If its chunk counted as a usual one, moves would make a node look busy with requests.
-func TestCPUTimeOfALargeValue(t *testing.T) {
-	b := New(pacer.New())
-	b.Yield(t.Context(), 1, 1, 4*mib, 0)
-	require.InDelta(t, 40_000, b.TakeCPUTime().Microseconds(), 1)
-}
-
 // Chunks of concurrent snapshots must not follow each other, because no request would be read meanwhile.
 // A re-replication does not wait for their turns.
 func TestRequestsRunBetweenAnyTwoChunks(t *testing.T) {
@@ -185,17 +153,17 @@ func TestRequestsRunBetweenAnyTwoChunks(t *testing.T) {
 		for id := range ring.PartitionID(snapshots) {
 			go func() {
 				for range chunks {
-					b.Yield(t.Context(), id, 1, 100, 0)
+					b.Yield(t.Context(), id, Work{})
 					starts <- time.Now()
 				}
 			}()
 		}
 		synctest.Wait()
-		b.Yield(t.Context(), rereplicated, 1, 100, 0)
-		require.Equal(t, chunkPause, time.Since(last))
+		b.Yield(t.Context(), rereplicated, Work{})
+		require.Equal(t, minPause, time.Since(last))
 		for range snapshots * chunks {
 			next := <-starts
-			require.Equal(t, chunkPause, next.Sub(last))
+			require.Equal(t, minPause, next.Sub(last))
 			last = next
 		}
 	})
@@ -205,7 +173,7 @@ func TestWithoutClientsNothingPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(pacer.New())
 		b.SetLimits(&kringv1.TransferLimits{BytesPerSecond: mib})
-		b.Yield(t.Context(), 1, 1, 100, time.Second)
+		b.Yield(t.Context(), 1, Work{CPUTime: time.Second})
 		require.False(t, b.HasClients())
 		require.Zero(t, b.Times().GetYieldMicros())
 		require.Equal(t, ChunkBytes, b.NextChunkBytes(1))

@@ -25,9 +25,10 @@ type depthController struct {
 	slots      atomic.Int64 // may be read without the lock
 	exactSlots float64
 
-	baseLatency    [3]time.Duration // the usual time without a queue: of small reads, large reads and writes
-	lastDrainedAt  time.Time
-	drainStartedAt time.Time // zero: the queue does not drain
+	baseLatency     [3]time.Duration // the usual time without a queue: of small reads, large reads and writes
+	schedulingDelay time.Duration    // see Disk.SetSchedulingDelay
+	lastDrainedAt   time.Time
+	drainStartedAt  time.Time // zero: the queue does not drain
 
 	sampleCount, loadSum int     // sums since the last change
 	latencyRatioSum      float64 // sum of the times, each divided by the allowed time
@@ -91,13 +92,15 @@ func (d *depthController) observeLatency(now time.Time, o *operation, took time.
 	case o.uncontended && took < *alone:
 		*alone = (*alone + took) / 2
 	case o.uncontended: // one pause of the device or the process must not allow a long queue
-		*alone += (min(took, allowedLatency(*alone)) - *alone) / samplesPerAdjustment
+		*alone += (min(took, d.allowedLatency(*alone)) - *alone) / samplesPerAdjustment
 	}
 	if o.uncontended {
 		d.markDrained(now)
 	}
-	d.updateCeiling(now, o, allowedLatency(*alone)+now.Sub(o.startedAt)-took) // it has also waited for a processor
-	d.sampleCount, d.loadSum, d.latencyRatioSum = d.sampleCount+1, d.loadSum+o.slotsInUseAtStart, d.latencyRatioSum+float64(took)/float64(allowedLatency(*alone))
+	d.updateCeiling(now, o, d.allowedLatency(*alone)+now.Sub(o.startedAt)-took) // it has also waited for a processor
+	d.sampleCount++
+	d.loadSum += o.slotsInUseAtStart
+	d.latencyRatioSum += float64(took) / float64(d.allowedLatency(*alone))
 	if d.sampleCount < samplesPerAdjustment {
 		return
 	}
@@ -111,4 +114,8 @@ func (d *depthController) observeLatency(now time.Time, o *operation, took time.
 	d.sampleCount, d.loadSum, d.latencyRatioSum = 0, 0, 0
 }
 
-func allowedLatency(alone time.Duration) time.Duration { return alone*3/2 + allowedQueueDelay }
+// allowedLatency returns the longest time of an operation that shows no queue in the device. An operation that ends
+// while a CPU quota has stopped the process returns only after that stop, which lasts twice the mean delay.
+func (d *depthController) allowedLatency(alone time.Duration) time.Duration {
+	return alone*3/2 + allowedQueueDelay + 2*d.schedulingDelay
+}

@@ -92,7 +92,7 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 				{3000, 20e6, ms, 60 * ms}, {2000, 200e6, 10 * ms, 30 * ms}, {4000, 500e6, ms / 10, 25 * ms},
 			} {
 				limits := volume.Limits{Operations: c.operations, Bytes: c.bytes, Latency: c.latency}
-				if c.latency > allowedLatency(previous) { // the queue accepts such a latency in steps, one for each drain
+				if c.latency > r.queue.depth.allowedLatency(previous) { // the queue accepts such a latency in steps, one for each drain
 					r.load(limits, load.callers, load.bytes, load.writers)
 				}
 				previous = c.latency
@@ -105,6 +105,27 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A quota stops the process for 18 ms of each 20 ms. Operations that end meanwhile return late, although the device
+// has no queue.
+func TestCPUQuotaIsNotTakenForASlowDisk(t *testing.T) {
+	const ms = time.Millisecond
+	depthAfter := func(schedulingDelay, deviceQueue time.Duration) int {
+		d, now := New(pacer.New()), time.Now()
+		d.SetSchedulingDelay(schedulingDelay)
+		d.queue.depth.observeLatency(now, &operation{uncontended: true, startedAt: now}, ms/10)
+		for i := range 1000 {
+			took := ms/10 + time.Duration(i%2)*18*ms + deviceQueue
+			now = now.Add(ms / 2)
+			o := &operation{slotsInUseAtStart: min(d.QueueDepth(), 32), startedAt: now.Add(-took)}
+			d.queue.depth.observeLatency(now, o, took)
+		}
+		return d.QueueDepth()
+	}
+	require.LessOrEqual(t, depthAfter(0, 0), 2, "the stops look like a queue")
+	require.GreaterOrEqual(t, depthAfter(8*ms, 0), 32)
+	require.LessOrEqual(t, depthAfter(8*ms, 50*ms), 2, "a real queue still counts")
 }
 
 func TestWorkHasPriorityOnlyWhileRequestsWaitForIt(t *testing.T) {

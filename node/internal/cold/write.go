@@ -80,6 +80,14 @@ func (f *writeBackFile) startWriteBack(bytes int64) {
 	finish(time.Since(began), err)
 }
 
+// StartWriteBack passes all that was written to f to the device, without waiting for it. If several files begin so,
+// their syncs share one commit of the file system's journal.
+func StartWriteBack(f vfs.File) {
+	if w, ok := f.(*writeBackFile); ok && w.writtenBytes > w.submittedBytes {
+		w.startWriteBack(w.writtenBytes - w.submittedBytes)
+	}
+}
+
 // sync does not queue a short rest, such as a record of the MANIFEST, because its writer may hold a lock.
 func (f *writeBackFile) sync(sync func() error) error {
 	if rest := f.writtenBytes - f.submittedBytes; rest >= readaheadWindowBytes {

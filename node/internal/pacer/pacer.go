@@ -14,10 +14,8 @@ import (
 )
 
 const (
-	maxPause = 250 * time.Millisecond // so a job notices soon that it has become urgent
-	// Counts from the last RecordMove; it bridges the decisions between two moves.
-	moveActiveDuration = 3 * time.Second
-	maxQuotaShare      = 0.8 // no job gets more of a CPU quota below one core
+	maxPause      = 250 * time.Millisecond // so a job notices soon that it has become urgent
+	maxQuotaShare = 0.8                    // no job gets more of a CPU quota below one core
 )
 
 // Urgency says which pauses a job can afford at the moment. Between CanWait and Due, it measures the job's backlog.
@@ -42,10 +40,9 @@ type Owner interface{ Pacer() *Pacer }
 
 // Pacer is safe for concurrent use.
 type Pacer struct {
-	mu         sync.Mutex
-	cores      float64
-	lastMoveAt time.Time
-	jobStates  [len(jobRules)]jobState
+	mu        sync.Mutex
+	cores     float64
+	jobStates [len(jobRules)]jobState
 
 	requests requestCounter
 }
@@ -72,11 +69,11 @@ func (p *Pacer) SetCores(cores float64) {
 	p.cores = cores
 }
 
-// RecordMove records that a move works beside clients. Jobs with a small backlog then make way for it.
-func (p *Pacer) RecordMove() {
+// SetShare gives a job a part of the node's CPU quota.
+func (p *Pacer) SetShare(job Job, share float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.lastMoveAt = time.Now()
+	p.jobStates[job].share = share * max(p.cores, 1) // see SetCores
 }
 
 // PauseAfter pauses after one turn of work, until the job is within its share or ctx ends. Most workers use NewWorker,
@@ -102,9 +99,6 @@ func (p *Pacer) chargeWork(job Job, worked time.Duration, urgency Urgency) (paid
 	share, least := lane.share, rule.minShare
 	if urgency == Urgent || share == 0 {
 		return now, false
-	}
-	if rule.minShareDuringMoves > 0 && now.Sub(p.lastMoveAt) < moveActiveDuration {
-		least = rule.minShareDuringMoves
 	}
 	least *= max(p.cores, 1)
 	if least > 0 && least < share {

@@ -2,6 +2,7 @@ package pacer
 
 import (
 	"context"
+	"math"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -38,46 +39,30 @@ func TestJobsKeepToTheirShares(t *testing.T) {
 		workers int
 		turn    time.Duration
 		cores   float64
-		moving  bool
 		want    float64
 	}{
-		"a compaction":            {Compaction, CanWait, 1, ms, 1, false, 1. / 14},
-		"one on four cores":       {Compaction, CanWait, 1, ms, 4, false, 4. / 14},
-		"one on many cores":       {Compaction, CanWait, 1, ms, 32, false, 1. / 2},
-		"one beside moves":        {Compaction, CanWait, 1, ms, 1, true, 1. / 50},
-		"one with a backlog":      {Compaction, Due / 2, 1, ms, 1, true, 1. / 10},
-		"one that is due":         {Compaction, Due, 1, ms, 1, true, 1. / 2},
-		"an urgent one":           {Compaction, Urgent, 1, ms, 8, true, 1},
-		"one within a quota":      {Compaction, Due, 1, ms, 0.2, false, 1. / 10},
-		"one that waits for disk": {Compaction, CanWait, 1, 18 * ms, 8, false, 9. / 10},
-		"a flush beside moves":    {Flush, CanWait, 1, ms, 1, true, 1. / 10},
-		"a survey":                {Survey, CanWait, 1, 200 * us, 0.5, false, 0.5 / 60},
-		"a collection":            {ValueGC, CanWait, 1, ms, 8, true, 1. / 2},
-		"four calls of du":        {Usage, CanWait, 4, 200 * us, 8, false, 1. / 7},
+		"a compaction":            {Compaction, CanWait, 1, ms, 1, 1. / 14},
+		"one on four cores":       {Compaction, CanWait, 1, ms, 4, 4. / 14},
+		"one on many cores":       {Compaction, CanWait, 1, ms, 32, 1. / 2},
+		"one with a backlog":      {Compaction, Due / 2, 1, ms, 1, math.Sqrt(1. / 14 / 2)},
+		"one that is due":         {Compaction, Due, 1, ms, 1, 1. / 2},
+		"an urgent one":           {Compaction, Urgent, 1, ms, 8, 1},
+		"one within a quota":      {Compaction, Due, 1, ms, 0.2, 1. / 10},
+		"one that waits for disk": {Compaction, CanWait, 1, 18 * ms, 8, 9. / 10},
+		"a flush":                 {Flush, CanWait, 1, ms, 1, 1. / 10},
+		"a survey":                {Survey, CanWait, 1, 200 * us, 0.5, 0.5 / 60},
+		"a collection":            {ValueGC, CanWait, 1, ms, 8, 1. / 2},
+		"four calls of du":        {Usage, CanWait, 4, 200 * us, 8, 1. / 7},
 		// The quota has stopped the process, or the disk was slow. Only 2 ms of each turn count.
-		"a stopped one within a quota": {Compaction, Due, 1, 18 * ms, 0.2, false, 18. / 36},
-		"a slow flush beside moves":    {Flush, CanWait, 1, 18 * ms, 1, true, 18. / 36},
+		"a stopped one within a quota": {Compaction, Due, 1, 18 * ms, 0.2, 18. / 36},
+		"a slow flush":                 {Flush, CanWait, 1, 18 * ms, 1, 18. / 36},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p := New()
 			p.SetCores(c.cores)
-			if c.moving {
-				p.RecordMove()
-			}
 			require.InEpsilon(t, c.want, shareOf(t, p, c.job, c.urgency, c.workers, c.turn), 0.03, name)
 		})
 	}
-}
-
-func TestJobsMakeWayOnlyWhileMovesWork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := New()
-		require.InEpsilon(t, 1./60, shareOf(t, p, Survey, CanWait, 1, ms), 0.03)
-		p.RecordMove()
-		require.Less(t, shareOf(t, p, Survey, CanWait, 1, ms), 0.01)
-		<-time.After(moveActiveDuration)
-		require.InEpsilon(t, 1./60, shareOf(t, p, Survey, CanWait, 1, ms), 0.03)
-	})
 }
 
 func TestLateWakeUpsAreMadeUpButIdleTimeIsNot(t *testing.T) {
@@ -111,4 +96,21 @@ func TestPauseEndsWithItsContext(t *testing.T) {
 		workers.Wait()
 		require.Equal(t, ms, time.Since(began))
 	})
+}
+
+func TestSmallNodeIsNotIdleBetweenItsBursts(t *testing.T) {
+	for cores, want := range map[float64]Urgency{0.1: CanWait, 1: Urgent} {
+		synctest.Test(t, func(t *testing.T) {
+			p := New()
+			p.SetCores(cores)
+			p.UrgentIfIdle()
+			for range 100 {
+				p.RecordRequest()
+			}
+			<-time.After(time.Second)
+			require.Equal(t, want, p.UrgentIfIdle())
+			<-time.After(5 * time.Second)
+			require.Equal(t, Urgent, p.UrgentIfIdle())
+		})
+	}
 }

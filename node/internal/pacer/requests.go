@@ -9,8 +9,17 @@ import (
 // A node is idle while it serves fewer than minBusyRequests in requestsWindow. Gateways and monitors send a few all the time.
 const minBusyRequests, requestsWindow = 3, 200 * time.Millisecond
 
-// staleAfter is longer than a pause, so a job that pauses asks again in time.
-const staleAfter = requestsWindow + 2*maxPause
+// maxWindowStretch bounds the factor of window.
+const maxWindowStretch = 10
+
+// window returns the time in which an idle node serves fewer than minBusyRequests. A CPU quota stretches it, because a
+// saturated node with a part of a core answers in bursts. If it seemed idle between them, its background work would
+// stop pausing, and delay the next burst further.
+func (p *Pacer) window() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Duration(float64(requestsWindow) * min(1/min(p.cores, 1), maxWindowStretch))
+}
 
 // cpuReservedPerRequest is the processor time that listings leave to each cheap request. It is many times what a request uses.
 // So callers that wait for each answer gain speed, and with it more time, until the listings have their least share.
@@ -26,12 +35,13 @@ type requestCounter struct {
 }
 
 // recentCount returns the requests of about one window.
-func (r *requestCounter) recentCount() int64 {
+func (r *requestCounter) recentCount(window time.Duration) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now := time.Now(); now.Sub(r.windowStart) >= requestsWindow {
+	if now := time.Now(); now.Sub(r.windowStart) >= window {
 		r.previousCount = r.count.Swap(0)
-		if now.Sub(r.windowStart) >= staleAfter { // no job has asked for long, so the requests may be as old
+		// A job that pauses asks again in time. If none has asked for long, the requests may be as old.
+		if now.Sub(r.windowStart) >= window+max(2*maxPause, window) {
 			r.previousCount = 0
 		}
 		r.windowStart = now
@@ -43,7 +53,9 @@ func (r *requestCounter) recentCount() int64 {
 func (p *Pacer) RecordRequest() { p.requests.count.Add(1) }
 
 // UrgentIfIdle is the urgency of reads for which a client waits. They pause only if that helps other requests.
-func (p *Pacer) UrgentIfIdle() Urgency { return UrgentIf(p.requests.recentCount() < minBusyRequests) }
+func (p *Pacer) UrgentIfIdle() Urgency {
+	return UrgentIf(p.requests.recentCount(p.window()) < minBusyRequests)
+}
 
 // DueIfIdle is the urgency of work without a backlog. It takes more than its least share only if no request is delayed.
 func (p *Pacer) DueIfIdle() Urgency { return min(p.UrgentIfIdle(), Due) }
@@ -51,7 +63,8 @@ func (p *Pacer) DueIfIdle() Urgency { return min(p.UrgentIfIdle(), Due) }
 // GrantSpareCPU gives a job the processors that the recent requests do not need, and at least minShare of them.
 // nodes is the number of nodes that divide the processors.
 func (p *Pacer) GrantSpareCPU(job Job, minShare float64, nodes int) {
-	claimed := float64(p.requests.recentCount()) * float64(cpuReservedPerRequest) / float64(requestsWindow)
+	window := p.window()
+	claimed := float64(p.requests.recentCount(window)) * float64(cpuReservedPerRequest) / float64(window)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	spare := 1 - claimed*float64(nodes)/p.cores

@@ -133,18 +133,6 @@ func TestBusyNodeSpendsLittleOnSurveys(t *testing.T) {
 	})
 }
 
-func TestSurveyMakesWayForMoves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, began := start(t), time.Now()
-		n.serveRequests(t)
-		n.bytes[49] = 60 << 20
-		n.cfg.Pacer.RecordMove()
-		require.NotEmpty(t, n.survey(false).GetUnreadPartitions())
-		require.LessOrEqual(t, time.Since(began), answerTimeout+time.Second/4, "the answer does not wait")
-		require.Less(t, 100*n.worked, time.Since(began))
-	})
-}
-
 func TestOnlyDoubtfulSizesAreReadAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := start(t)

@@ -99,7 +99,6 @@ func testSnapshot(t *testing.T, f Factory) {
 	require.Zero(t, empty.Seq())
 	require.Zero(t, empty.SeqEpoch())
 	require.Zero(t, empty.HybridTime())
-	require.Zero(t, empty.Bytes())
 	require.Empty(t, Items(t, empty, 100))
 
 	s.Write(5, mixedEntries()...)
@@ -109,7 +108,6 @@ func testSnapshot(t *testing.T, f Factory) {
 	require.EqualValues(t, 8, before.Seq())
 	require.EqualValues(t, 2, before.SeqEpoch())
 	require.EqualValues(t, 8<<16, before.HybridTime())
-	require.NotZero(t, before.Bytes())
 	s.Write(5, Put(9, 3, "full", "changed"), Put(10, 3, "new", "1"), &entry.Entry{Seq: 11, Epoch: 3, Op: entry.OpDelete, Key: []byte("empty")})
 	s.Log(5, Put(12, 3, "not applied", ""))
 	want := Items(t, before, 1<<20)
@@ -453,7 +451,6 @@ func testSize(t *testing.T, f Factory) {
 	require.InEpsilon(t, 400_000, s.Size(5), 0.3)
 	require.InEpsilon(t, 40_000, s.Size(6), 0.5)
 	require.Less(t, s.Size(7), uint64(10_000), "a block or two of its neighbours")
-	require.InEpsilon(t, 400_000, snapshot(t, s, 5).Bytes(), 0.3)
 }
 
 // Noise returns a value that does not compress.

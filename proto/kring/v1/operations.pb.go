@@ -1693,11 +1693,9 @@ func (x *Rebalance) GetBalancePaused() bool {
 
 // Guard slows moves down while client latency is high.
 type Guard struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Off   bool                   `protobuf:"varint,1,opt,name=off,proto3" json:"off,omitempty"`
-	// 0: 3 times the latency from before the moves began, at least 20 ms. The guard measures the latency again if the
-	// earlier one is unknown, and while moves are at their slowest.
-	P99Micros     uint64 `protobuf:"varint,2,opt,name=p99_micros,json=p99Micros,proto3" json:"p99_micros,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Off           bool                   `protobuf:"varint,1,opt,name=off,proto3" json:"off,omitempty"`
+	P99Micros     uint64                 `protobuf:"varint,2,opt,name=p99_micros,json=p99Micros,proto3" json:"p99_micros,omitempty"` // moves slow down while the clients' p99 is higher; 0: no limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1879,7 +1877,7 @@ type GetRebalanceResponse struct {
 	BytesPerSecond uint64                 `protobuf:"varint,5,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // all nodes, of the last seconds
 	EtaMillis      uint64                 `protobuf:"varint,6,opt,name=eta_millis,json=etaMillis,proto3" json:"eta_millis,omitempty"`                  // 0: not known
 	Clients        *ClientLatency         `protobuf:"bytes,7,opt,name=clients,proto3" json:"clients,omitempty"`
-	GuardP99Micros uint64                 `protobuf:"varint,8,opt,name=guard_p99_micros,json=guardP99Micros,proto3" json:"guard_p99_micros,omitempty"` // above it the moves slow down; 0: the guard is off, or does not know yet
+	GuardP99Micros uint64                 `protobuf:"varint,8,opt,name=guard_p99_micros,json=guardP99Micros,proto3" json:"guard_p99_micros,omitempty"` // above it the moves slow down; 0: there is no limit, or nothing moves beside clients
 	GuardShare     float64                `protobuf:"fixed64,9,opt,name=guard_share,json=guardShare,proto3" json:"guard_share,omitempty"`              // of node_bytes_per_second that nodes may use now: 0 to 1
 	Nodes          []*NodeBalance         `protobuf:"bytes,10,rep,name=nodes,proto3" json:"nodes,omitempty"`                                           // now, and by the present plan
 	LimitedBy      string                 `protobuf:"bytes,11,opt,name=limited_by,json=limitedBy,proto3" json:"limited_by,omitempty"`                  // what limits the moves now, as a phrase for operators; empty: nothing moves, or it is not known

@@ -1010,14 +1010,17 @@ func (x *BeaconAck) GetBootCount() uint64 {
 }
 
 type SnapshotRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Replica       *Replica               `protobuf:"bytes,2,opt,name=replica,proto3" json:"replica,omitempty"`                       // the joiner
-	BootCount     uint64                 `protobuf:"varint,3,opt,name=boot_count,json=bootCount,proto3" json:"boot_count,omitempty"` // of the joiner
-	Partition     uint32                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"` // in which the joiner is one
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState     `protogen:"open.v1"`
+	ClusterId string                     `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Replica   *Replica                   `protobuf:"bytes,2,opt,name=replica,proto3" json:"replica,omitempty"`                       // the joiner
+	BootCount uint64                     `protobuf:"varint,3,opt,name=boot_count,json=bootCount,proto3" json:"boot_count,omitempty"` // of the joiner
+	Partition uint32                     `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`
+	Epoch     uint64                     `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`    // in which the joiner is one
+	Further   []*SnapshotRequest_Further `protobuf:"bytes,6,rep,name=further,proto3" json:"further,omitempty"` // the snapshots to send after that of `partition`
+	// A receipt has only this field: for about how long the joiner has delayed it, apart from the link.
+	ReceiptDelayMicros uint32 `protobuf:"varint,7,opt,name=receipt_delay_micros,json=receiptDelayMicros,proto3" json:"receipt_delay_micros,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *SnapshotRequest) Reset() {
@@ -1085,6 +1088,20 @@ func (x *SnapshotRequest) GetEpoch() uint64 {
 	return 0
 }
 
+func (x *SnapshotRequest) GetFurther() []*SnapshotRequest_Further {
+	if x != nil {
+		return x.Further
+	}
+	return nil
+}
+
+func (x *SnapshotRequest) GetReceiptDelayMicros() uint32 {
+	if x != nil {
+		return x.ReceiptDelayMicros
+	}
+	return 0
+}
+
 // SnapshotChunk holds at most 256 KiB of items, or one that is larger.
 type SnapshotChunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1093,6 +1110,7 @@ type SnapshotChunk struct {
 	Last          bool                   `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 	ItemsSent     uint64                 `protobuf:"varint,4,opt,name=items_sent,json=itemsSent,proto3" json:"items_sent,omitempty"` // with last: of all chunks, to be compared
 	Digest        uint64                 `protobuf:"varint,5,opt,name=digest,proto3" json:"digest,omitempty"`                        // with last: xxhash64 over every item's key and value, each after its length in 4 bytes little endian
+	WantsReceipt  bool                   `protobuf:"varint,6,opt,name=wants_receipt,json=wantsReceipt,proto3" json:"wants_receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1160,6 +1178,13 @@ func (x *SnapshotChunk) GetDigest() uint64 {
 		return x.Digest
 	}
 	return 0
+}
+
+func (x *SnapshotChunk) GetWantsReceipt() bool {
+	if x != nil {
+		return x.WantsReceipt
+	}
+	return false
 }
 
 type SnapshotHeader struct {
@@ -1376,6 +1401,58 @@ func (x *NearGrant_Lease) GetUnlocked() uint64 {
 	return 0
 }
 
+type SnapshotRequest_Further struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotRequest_Further) Reset() {
+	*x = SnapshotRequest_Further{}
+	mi := &file_kring_v1_peer_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotRequest_Further) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotRequest_Further) ProtoMessage() {}
+
+func (x *SnapshotRequest_Further) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_peer_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotRequest_Further.ProtoReflect.Descriptor instead.
+func (*SnapshotRequest_Further) Descriptor() ([]byte, []int) {
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{9, 0}
+}
+
+func (x *SnapshotRequest_Further) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *SnapshotRequest_Further) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 var File_kring_v1_peer_proto protoreflect.FileDescriptor
 
 const file_kring_v1_peer_proto_rawDesc = "" +
@@ -1498,7 +1575,7 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"exceptions\x18\x03 \x03(\rR\n" +
 	"exceptions\x12\x1d\n" +
 	"\n" +
-	"boot_count\x18\x04 \x01(\x04R\tbootCount\"\xb0\x01\n" +
+	"boot_count\x18\x04 \x01(\x04R\tbootCount\"\xde\x02\n" +
 	"\x0fSnapshotRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12+\n" +
@@ -1506,14 +1583,20 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"boot_count\x18\x03 \x01(\x04R\tbootCount\x12\x1c\n" +
 	"\tpartition\x18\x04 \x01(\rR\tpartition\x12\x14\n" +
-	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\"\xba\x01\n" +
+	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12;\n" +
+	"\afurther\x18\x06 \x03(\v2!.kring.v1.SnapshotRequest.FurtherR\afurther\x120\n" +
+	"\x14receipt_delay_micros\x18\a \x01(\rR\x12receiptDelayMicros\x1a=\n" +
+	"\aFurther\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xdf\x01\n" +
 	"\rSnapshotChunk\x120\n" +
 	"\x06header\x18\x01 \x01(\v2\x18.kring.v1.SnapshotHeaderR\x06header\x12,\n" +
 	"\x05items\x18\x02 \x03(\v2\x16.kring.v1.SnapshotItemR\x05items\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\bR\x04last\x12\x1d\n" +
 	"\n" +
 	"items_sent\x18\x04 \x01(\x04R\titemsSent\x12\x16\n" +
-	"\x06digest\x18\x05 \x01(\x04R\x06digest\"\x92\x01\n" +
+	"\x06digest\x18\x05 \x01(\x04R\x06digest\x12#\n" +
+	"\rwants_receipt\x18\x06 \x01(\bR\fwantsReceipt\"\x92\x01\n" +
 	"\x0eSnapshotHeader\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x1b\n" +
 	"\tseq_epoch\x18\x02 \x01(\x04R\bseqEpoch\x12\x1f\n" +
@@ -1523,9 +1606,10 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\brequests\x18\x05 \x03(\fR\brequests\"6\n" +
 	"\fSnapshotItem\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value2\x89\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value2\xce\x01\n" +
 	"\vPeerService\x128\n" +
-	"\bExchange\x12\x13.kring.v1.PeerFrame\x1a\x13.kring.v1.PeerFrame(\x010\x01\x12@\n" +
+	"\bExchange\x12\x13.kring.v1.PeerFrame\x1a\x13.kring.v1.PeerFrame(\x010\x01\x12C\n" +
+	"\tSnapshots\x12\x19.kring.v1.SnapshotRequest\x1a\x17.kring.v1.SnapshotChunk(\x010\x01\x12@\n" +
 	"\bSnapshot\x12\x19.kring.v1.SnapshotRequest\x1a\x17.kring.v1.SnapshotChunk0\x01B1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
 
 var (
@@ -1540,26 +1624,27 @@ func file_kring_v1_peer_proto_rawDescGZIP() []byte {
 	return file_kring_v1_peer_proto_rawDescData
 }
 
-var file_kring_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_kring_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_kring_v1_peer_proto_goTypes = []any{
-	(*PeerFrame)(nil),          // 0: kring.v1.PeerFrame
-	(*NearRequest)(nil),        // 1: kring.v1.NearRequest
-	(*NearGrant)(nil),          // 2: kring.v1.NearGrant
-	(*TransactionMessage)(nil), // 3: kring.v1.TransactionMessage
-	(*Hello)(nil),              // 4: kring.v1.Hello
-	(*Append)(nil),             // 5: kring.v1.Append
-	(*Ack)(nil),                // 6: kring.v1.Ack
-	(*Beacon)(nil),             // 7: kring.v1.Beacon
-	(*BeaconAck)(nil),          // 8: kring.v1.BeaconAck
-	(*SnapshotRequest)(nil),    // 9: kring.v1.SnapshotRequest
-	(*SnapshotChunk)(nil),      // 10: kring.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 11: kring.v1.SnapshotHeader
-	(*SnapshotItem)(nil),       // 12: kring.v1.SnapshotItem
-	(*NearGrant_Lease)(nil),    // 13: kring.v1.NearGrant.Lease
-	(*Partition)(nil),          // 14: kring.v1.Partition
-	(*Request_Part)(nil),       // 15: kring.v1.Request.Part
-	(*Response_State)(nil),     // 16: kring.v1.Response.State
-	(*Replica)(nil),            // 17: kring.v1.Replica
+	(*PeerFrame)(nil),               // 0: kring.v1.PeerFrame
+	(*NearRequest)(nil),             // 1: kring.v1.NearRequest
+	(*NearGrant)(nil),               // 2: kring.v1.NearGrant
+	(*TransactionMessage)(nil),      // 3: kring.v1.TransactionMessage
+	(*Hello)(nil),                   // 4: kring.v1.Hello
+	(*Append)(nil),                  // 5: kring.v1.Append
+	(*Ack)(nil),                     // 6: kring.v1.Ack
+	(*Beacon)(nil),                  // 7: kring.v1.Beacon
+	(*BeaconAck)(nil),               // 8: kring.v1.BeaconAck
+	(*SnapshotRequest)(nil),         // 9: kring.v1.SnapshotRequest
+	(*SnapshotChunk)(nil),           // 10: kring.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),          // 11: kring.v1.SnapshotHeader
+	(*SnapshotItem)(nil),            // 12: kring.v1.SnapshotItem
+	(*NearGrant_Lease)(nil),         // 13: kring.v1.NearGrant.Lease
+	(*SnapshotRequest_Further)(nil), // 14: kring.v1.SnapshotRequest.Further
+	(*Partition)(nil),               // 15: kring.v1.Partition
+	(*Request_Part)(nil),            // 16: kring.v1.Request.Part
+	(*Response_State)(nil),          // 17: kring.v1.Response.State
+	(*Replica)(nil),                 // 18: kring.v1.Replica
 }
 var file_kring_v1_peer_proto_depIdxs = []int32{
 	4,  // 0: kring.v1.PeerFrame.hello:type_name -> kring.v1.Hello
@@ -1567,27 +1652,30 @@ var file_kring_v1_peer_proto_depIdxs = []int32{
 	6,  // 2: kring.v1.PeerFrame.acks:type_name -> kring.v1.Ack
 	7,  // 3: kring.v1.PeerFrame.beacon:type_name -> kring.v1.Beacon
 	8,  // 4: kring.v1.PeerFrame.beacon_ack:type_name -> kring.v1.BeaconAck
-	14, // 5: kring.v1.PeerFrame.decided:type_name -> kring.v1.Partition
+	15, // 5: kring.v1.PeerFrame.decided:type_name -> kring.v1.Partition
 	3,  // 6: kring.v1.PeerFrame.messages:type_name -> kring.v1.TransactionMessage
 	1,  // 7: kring.v1.PeerFrame.near_request:type_name -> kring.v1.NearRequest
 	2,  // 8: kring.v1.PeerFrame.near_grant:type_name -> kring.v1.NearGrant
 	13, // 9: kring.v1.NearGrant.leases:type_name -> kring.v1.NearGrant.Lease
-	15, // 10: kring.v1.TransactionMessage.parts:type_name -> kring.v1.Request.Part
-	16, // 11: kring.v1.TransactionMessage.states:type_name -> kring.v1.Response.State
-	17, // 12: kring.v1.Hello.replica:type_name -> kring.v1.Replica
-	14, // 13: kring.v1.Append.configuration:type_name -> kring.v1.Partition
-	17, // 14: kring.v1.SnapshotRequest.replica:type_name -> kring.v1.Replica
-	11, // 15: kring.v1.SnapshotChunk.header:type_name -> kring.v1.SnapshotHeader
-	12, // 16: kring.v1.SnapshotChunk.items:type_name -> kring.v1.SnapshotItem
-	0,  // 17: kring.v1.PeerService.Exchange:input_type -> kring.v1.PeerFrame
-	9,  // 18: kring.v1.PeerService.Snapshot:input_type -> kring.v1.SnapshotRequest
-	0,  // 19: kring.v1.PeerService.Exchange:output_type -> kring.v1.PeerFrame
-	10, // 20: kring.v1.PeerService.Snapshot:output_type -> kring.v1.SnapshotChunk
-	19, // [19:21] is the sub-list for method output_type
-	17, // [17:19] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	16, // 10: kring.v1.TransactionMessage.parts:type_name -> kring.v1.Request.Part
+	17, // 11: kring.v1.TransactionMessage.states:type_name -> kring.v1.Response.State
+	18, // 12: kring.v1.Hello.replica:type_name -> kring.v1.Replica
+	15, // 13: kring.v1.Append.configuration:type_name -> kring.v1.Partition
+	18, // 14: kring.v1.SnapshotRequest.replica:type_name -> kring.v1.Replica
+	14, // 15: kring.v1.SnapshotRequest.further:type_name -> kring.v1.SnapshotRequest.Further
+	11, // 16: kring.v1.SnapshotChunk.header:type_name -> kring.v1.SnapshotHeader
+	12, // 17: kring.v1.SnapshotChunk.items:type_name -> kring.v1.SnapshotItem
+	0,  // 18: kring.v1.PeerService.Exchange:input_type -> kring.v1.PeerFrame
+	9,  // 19: kring.v1.PeerService.Snapshots:input_type -> kring.v1.SnapshotRequest
+	9,  // 20: kring.v1.PeerService.Snapshot:input_type -> kring.v1.SnapshotRequest
+	0,  // 21: kring.v1.PeerService.Exchange:output_type -> kring.v1.PeerFrame
+	10, // 22: kring.v1.PeerService.Snapshots:output_type -> kring.v1.SnapshotChunk
+	10, // 23: kring.v1.PeerService.Snapshot:output_type -> kring.v1.SnapshotChunk
+	21, // [21:24] is the sub-list for method output_type
+	18, // [18:21] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_peer_proto_init() }
@@ -1603,7 +1691,7 @@ func file_kring_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_peer_proto_rawDesc), len(file_kring_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,8 +19,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	PeerService_Exchange_FullMethodName = "/kring.v1.PeerService/Exchange"
-	PeerService_Snapshot_FullMethodName = "/kring.v1.PeerService/Snapshot"
+	PeerService_Exchange_FullMethodName  = "/kring.v1.PeerService/Exchange"
+	PeerService_Snapshots_FullMethodName = "/kring.v1.PeerService/Snapshots"
+	PeerService_Snapshot_FullMethodName  = "/kring.v1.PeerService/Snapshot"
 )
 
 // PeerServiceClient is the client API for PeerService service.
@@ -34,10 +35,13 @@ type PeerServiceClient interface {
 	// with one frame that contains its own Hello, and after that only receipts. Messages may be lost when a stream
 	// breaks; the protocol expects that.
 	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PeerFrame, PeerFrame], error)
-	// Snapshot streams the applied state of one partition from its primary to a joiner. The joiner needs it if the
-	// primary's log no longer has the entries that it lacks. The first chunk has the header, and the last chunk has
-	// `last` set. STALE_EPOCH: one side has an old configuration, or the called node is not the primary. BUSY: the
-	// highest number of transfers is running.
+	// Snapshots streams the applied state of some partitions from their primary to a joiner, one after the other. The
+	// joiner needs a snapshot if the primary's log no longer has the entries that it lacks. Its first message names the
+	// partitions, and its later ones are receipts. The first chunk of each snapshot has the header, and the last one has
+	// `last` set. The primary may end the stream after any snapshot, and the joiner then requests the others again.
+	// STALE_EPOCH: one side has an old configuration, or the called node is not the primary.
+	Snapshots(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SnapshotRequest, SnapshotChunk], error)
+	// Snapshot is Snapshots for one partition and without receipts. Nodes of 0.14.0 have only this call.
 	Snapshot(ctx context.Context, in *SnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error)
 }
 
@@ -62,9 +66,22 @@ func (c *peerServiceClient) Exchange(ctx context.Context, opts ...grpc.CallOptio
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type PeerService_ExchangeClient = grpc.BidiStreamingClient[PeerFrame, PeerFrame]
 
+func (c *peerServiceClient) Snapshots(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SnapshotRequest, SnapshotChunk], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &PeerService_ServiceDesc.Streams[1], PeerService_Snapshots_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[SnapshotRequest, SnapshotChunk]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type PeerService_SnapshotsClient = grpc.BidiStreamingClient[SnapshotRequest, SnapshotChunk]
+
 func (c *peerServiceClient) Snapshot(ctx context.Context, in *SnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &PeerService_ServiceDesc.Streams[1], PeerService_Snapshot_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &PeerService_ServiceDesc.Streams[2], PeerService_Snapshot_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -92,10 +109,13 @@ type PeerServiceServer interface {
 	// with one frame that contains its own Hello, and after that only receipts. Messages may be lost when a stream
 	// breaks; the protocol expects that.
 	Exchange(grpc.BidiStreamingServer[PeerFrame, PeerFrame]) error
-	// Snapshot streams the applied state of one partition from its primary to a joiner. The joiner needs it if the
-	// primary's log no longer has the entries that it lacks. The first chunk has the header, and the last chunk has
-	// `last` set. STALE_EPOCH: one side has an old configuration, or the called node is not the primary. BUSY: the
-	// highest number of transfers is running.
+	// Snapshots streams the applied state of some partitions from their primary to a joiner, one after the other. The
+	// joiner needs a snapshot if the primary's log no longer has the entries that it lacks. Its first message names the
+	// partitions, and its later ones are receipts. The first chunk of each snapshot has the header, and the last one has
+	// `last` set. The primary may end the stream after any snapshot, and the joiner then requests the others again.
+	// STALE_EPOCH: one side has an old configuration, or the called node is not the primary.
+	Snapshots(grpc.BidiStreamingServer[SnapshotRequest, SnapshotChunk]) error
+	// Snapshot is Snapshots for one partition and without receipts. Nodes of 0.14.0 have only this call.
 	Snapshot(*SnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error
 	mustEmbedUnimplementedPeerServiceServer()
 }
@@ -109,6 +129,9 @@ type UnimplementedPeerServiceServer struct{}
 
 func (UnimplementedPeerServiceServer) Exchange(grpc.BidiStreamingServer[PeerFrame, PeerFrame]) error {
 	return status.Error(codes.Unimplemented, "method Exchange not implemented")
+}
+func (UnimplementedPeerServiceServer) Snapshots(grpc.BidiStreamingServer[SnapshotRequest, SnapshotChunk]) error {
+	return status.Error(codes.Unimplemented, "method Snapshots not implemented")
 }
 func (UnimplementedPeerServiceServer) Snapshot(*SnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error {
 	return status.Error(codes.Unimplemented, "method Snapshot not implemented")
@@ -141,6 +164,13 @@ func _PeerService_Exchange_Handler(srv interface{}, stream grpc.ServerStream) er
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type PeerService_ExchangeServer = grpc.BidiStreamingServer[PeerFrame, PeerFrame]
 
+func _PeerService_Snapshots_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PeerServiceServer).Snapshots(&grpc.GenericServerStream[SnapshotRequest, SnapshotChunk]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type PeerService_SnapshotsServer = grpc.BidiStreamingServer[SnapshotRequest, SnapshotChunk]
+
 func _PeerService_Snapshot_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(SnapshotRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -163,6 +193,12 @@ var PeerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Exchange",
 			Handler:       _PeerService_Exchange_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Snapshots",
+			Handler:       _PeerService_Snapshots_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

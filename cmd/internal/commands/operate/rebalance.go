@@ -19,8 +19,8 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 )
 
-const rebalanceHelp = `Show the running moves, the remaining work, the limits, and the throttle, which slows moves down while client
-latency is high. For each node, show its copies and primaries now, and after all planned moves.`
+const rebalanceHelp = `Show the running moves, the remaining work, the limits, and which limit sets the pace.
+For each node, show its copies and primaries now, and after all planned moves.`
 
 func newRebalance() *cobra.Command {
 	var preview rebalancePreview
@@ -108,9 +108,9 @@ func limitsCommand(cmd *cobra.Command, change func(l *api.Limits) error) *cobra.
 const limitsHelp = `Change the limits of moves, even of running ones. Limits that you do not give stay as they are. Without flags, the
 command prints the limits.
 
-Rates are in bytes a second: 20M is 20 MiB. The throttle (--guard) slows moves down while the clients' p99 latency is
-above --guard-p99. 0 means 3 times the usual p99, at least 20 ms. The usual p99 is measured before the moves begin,
-and adjusts while they run. Re-replication slows down only above twice that limit, and never below --repair-floor.
+Rates are in bytes a second: 20M is 20 MiB. While clients send requests, moves get a quarter of a node's CPU time, or
+more if it is idle. --guard off lifts that limit. With --guard-p99, moves also slow down while the clients' p99 latency
+is higher. Re-replication slows down only above twice that latency, and never below --repair-floor.
 
 A move exceeds --node-rate if it could not otherwise gain on the writes to its partition, or would fill its sender's disk.`
 
@@ -130,8 +130,8 @@ func newLimits() *cobra.Command {
 	f.Uint32Var(&all, "transfers", 0, "moves in the cluster at once; 0: the default")
 	f.StringVar(&rate, "node-rate", "", "bytes a second that a node sends of existing copies, such as 20M; 0: the default")
 	f.StringVar(&floor, "repair-floor", "", "bytes a second for re-replication that the throttle leaves to a node; 0: the default")
-	f.StringVar(&guard, "guard", "", "on or off")
-	f.DurationVar(&p99, "guard-p99", 0, "client p99 above which moves slow down; 0: calculated")
+	f.StringVar(&guard, "guard", "", "whether moves make way for clients: on or off")
+	f.DurationVar(&p99, "guard-p99", 0, "client p99 above which moves slow down; 0: no limit")
 	return limitsCommand(cmd, func(l *api.Limits) error {
 		for name, do := range map[string]func() error{
 			"transfers-per-node": func() error { l.TransfersPerNode = perNode; return nil },
@@ -183,7 +183,7 @@ func printLimits(w io.Writer, l *api.Limits) error {
 	case l.BalancePaused:
 		state = "run, but the automatic balance is paused"
 	}
-	guard := "calculated from the latency before the moves"
+	guard := "none; beside clients, moves get a share of the CPU time"
 	switch {
 	case l.Guard.Off:
 		guard = "off"
@@ -229,7 +229,7 @@ func printRebalance(w io.Writer, r *api.Rebalance) error {
 		switch {
 		case len(r.WaitsFor) > 0:
 			left += "; waits for " + output.Escape(strings.Join(r.WaitsFor, ", "))
-		case r.LimitedBy == "" && len(r.Transfers) > 0:
+		case r.LimitedBy == "" && len(r.Transfers) > 0 && r.GuardShare < 1:
 			left += fmt.Sprintf("; nodes may use %s of the rate", output.FinePercent(r.GuardShare))
 		}
 	}

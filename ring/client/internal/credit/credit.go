@@ -1,7 +1,7 @@
 // Package credit keeps a restore within a node's rate limit of moves.
 //
 // While clients are active, a restore must also send evenly. A burst fills the queue of a link however low the rate
-// is, so the throttle would keep lowering the rate while the link is mostly idle.
+// is, and the clients' requests would wait behind it.
 package credit
 
 import (
@@ -20,7 +20,7 @@ const (
 	lifetime = time.Second
 	// minBytesPerSecond spends a reservation within half of lifetime. The node still enforces a lower limit.
 	minBytesPerSecond = float64(2 * reserveStepBytes * time.Second / lifetime)
-	// burstDuration is the time whose bytes may leave at once. The bursts to a few nodes stay below the throttle's lowest threshold.
+	// burstDuration is the time whose bytes may leave at once.
 	burstDuration = 4 * time.Millisecond
 )
 
@@ -35,7 +35,7 @@ type Credit struct {
 	availableBytes int // bytes that are reserved and not used
 	postponed      bool
 	expiresAt      time.Time // lifetime after the first reservation
-	bytesPerSecond float64   // 0: the throttle does not lower the rate
+	bytesPerSecond float64   // 0: clients do not lower the rate
 	nextWriteAt    time.Time // follows from bytesPerSecond
 }
 
@@ -67,8 +67,7 @@ func (c *Credit) Take(ctx context.Context, reserve Reserve, fill func(maxBytes i
 	return true, nil
 }
 
-// writeSize returns the size of a write. Small ones may not keep the pace on slow disks or long links. Then clients
-// notice little, so the throttle raises the pace.
+// writeSize returns the size of a write.
 func (c *Credit) writeSize() int {
 	if c.bytesPerSecond == 0 {
 		return maxWriteBytes
