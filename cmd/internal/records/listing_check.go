@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+
+	"github.com/kringdb/kring/internal/tree"
 )
 
 // errSummary is the error of a line that only says that the lines before it are complete.
@@ -17,7 +19,11 @@ type listingCheck struct {
 	openedAt int    // first line of the export whose last line is still missing; 0: none
 	records  uint64 // since that line or the last summary, without the non-final parts of collections
 	partAt   int    // line of the last record, if that is a non-final part; otherwise 0
+	nextPart partID // that continues the last record; zero: none does
 }
+
+// partID identifies a part of a collection.
+type partID struct{ transfer, index uint64 }
 
 const editedExportAdvice = "export the keys again. If you have selected or edited lines, remove the field keys " +
 	"from them, for example with: jq -c 'del(.keys)' FILE"
@@ -40,14 +46,33 @@ func (c *listingCheck) addRecord(line int, keys []byte, isNonFinalPart bool) err
 	}
 	switch {
 	case keys == nil || begins:
-	case !c.isOpen(): // an export of one key, or some lines of a larger one
+	case !c.isOpen() && string(keys) == "1": // an export of one line
 		c.records = 1
+	case !c.isOpen():
+		return fmt.Errorf("line %d ends an export whose first line is missing: %s", line, editedExportAdvice)
 	case string(keys) != strconv.FormatUint(c.records, 10):
 		return fmt.Errorf("line %d ends an export with %s keys, and the file has %d of them: %s",
 			line, displayText(string(keys)), c.records, editedExportAdvice)
-	default:
-		c.openedAt = 0
+	default: // an export of 0.14.0 may end with the first parts of a collection that was deleted meanwhile
+		c.openedAt, c.partAt = 0, 0
 	}
+	return nil
+}
+
+// checkPart checks that a part of a collection follows the one before, because the number of records counts only the
+// last part. value is nil for any other record. Call it after addRecord.
+func (c *listingCheck) checkPart(line int, value []byte) error {
+	expected := c.nextPart
+	c.nextPart = partID{}
+	part, ok := tree.ParsePart(string(value))
+	if !ok { // the gateway refuses a damaged part
+		return nil
+	}
+	if part.Index > 0 && expected != (partID{part.TransferID, part.Index}) {
+		return fmt.Errorf("line %d is a part of a collection, and the part before it is missing: export the keys again",
+			line)
+	}
+	c.nextPart = partID{part.TransferID, part.Index + 1}
 	return nil
 }
 

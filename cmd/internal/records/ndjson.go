@@ -31,6 +31,8 @@ type ndjsonReader struct {
 	line      int
 	listing   listingCheck
 	members   memberReader
+
+	omitsFields bool // a line has had a field that is not stored
 }
 
 func newNDJSONReader(from *bufio.Reader, o *Options, crEndsRow bool) *ndjsonReader {
@@ -191,6 +193,32 @@ func (o *parsedLine) isWithdrawal() bool {
 		f[fieldIfVersion] == nil && f[fieldValue] == nil
 }
 
+var toRawURLAlphabet = strings.NewReplacer("+", "-", "/", "_", "=", "")
+
+// partValue returns the value of a line that is a part of a collection. It returns nil for any other line, and for a
+// value that the gateway will refuse.
+func (o *parsedLine) partValue() []byte {
+	f := &o.fields
+	if t := string(f[fieldContentType]); t != `"`+tree.PartType+`"` && t != `"`+tree.LastPartType+`"` {
+		return nil
+	}
+	quoted := f[fieldValue]
+	if quoted == nil {
+		quoted = f[fieldValueBase64]
+	}
+	if !bytes.HasPrefix(quoted, []byte(`"`)) {
+		return nil
+	}
+	value, err := jsontext.Unquote(quoted)
+	if err == nil && f[fieldValue] == nil {
+		value, err = base64.RawURLEncoding.DecodeString(toRawURLAlphabet.Replace(string(value)))
+	}
+	if err != nil {
+		return nil
+	}
+	return value
+}
+
 func (n *ndjsonReader) parseRecord(text []byte) (Record, error) {
 	o := parsedLine{needsRewrite: n.Prefix != "" || n.Key != "key" || n.Value != "value"}
 	repeated := fieldUnknown
@@ -228,6 +256,9 @@ func (n *ndjsonReader) parseRecord(text []byte) (Record, error) {
 	if err := n.listing.addRecord(n.line, o.fields[fieldKeys], isPart); err != nil {
 		return Record{}, err
 	}
+	if err := n.listing.checkPart(n.line, o.partValue()); err != nil {
+		return Record{}, err
+	}
 	switch {
 	case n.wholeLine:
 		r.Text = AppendKey(append(make([]byte, 0, len(text)+len(key)+64), '{'), key)
@@ -260,6 +291,12 @@ func (n *ndjsonReader) check(o *parsedLine) error {
 	case exportFields[string(o.unknownField)] != "":
 		return n.errorf("has the field %s, as the keys of %s have, whose values are base64: import the whole export unchanged. "+
 			"If the line is not from there, remove the field", displayText(string(o.unknownField)), exportFields[string(o.unknownField)])
+	case o.unknownField != nil && (n.Key != "key" || n.Value != "value"): // as with the columns of a table
+		if !n.omitsFields {
+			n.Notice(fmt.Sprintf("not stored: the field %s, and other fields that import does not know "+
+				"(--whole-row stores all)", displayText(string(o.unknownField))))
+		}
+		n.omitsFields = true
 	case o.unknownField != nil:
 		return n.errorf("has the field %s, which import does not know: remove it, name the fields of the key and the value with --key and --value, "+
 			"or store whole lines with --whole-row and a --key other than key", displayText(string(o.unknownField)))

@@ -106,6 +106,13 @@ func TestWholeRowsPrefixesAndNotices(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, (*notices)[0], "not stored: the columns owner")
 
+	o, notices = options(func(o *Options) { o.Key, o.Value = "id", "name" })
+	got, err = read(strings.Repeat(`{"id":"p1","name":"Lamp","stock":3}`+"\n", 2), o)
+	require.NoError(t, err)
+	require.Equal(t, []string{"p1=Lamp", "p1=Lamp"}, got)
+	require.Len(t, *notices, 1)
+	require.Contains(t, (*notices)[0], "not stored: the field stock")
+
 	o, _ = options(func(o *Options) { o.Prefix = "p/" })
 	got, err = read(`{"key":"a","value":"1"}`, o)
 	require.NoError(t, err)

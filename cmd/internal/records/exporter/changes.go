@@ -55,6 +55,13 @@ func (c *changeSet) addFromLog(key []byte, expiresMillis int64, write func(io.Wr
 	return c.add(key, state)
 }
 
+// addVanished records that the first listing has only a part of a key. It counts as deleted, unless a log has a state.
+func (c *changeSet) addVanished(key []byte) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.add(key, keyState{offset: c.lines.Len()})
+}
+
 // relister returns the function that takes the lines of a new listing, and keeps those of some partitions.
 func (c *changeSet) relister(partitions map[ring.PartitionID]bool) func(line []byte) error {
 	c.mu.Lock()

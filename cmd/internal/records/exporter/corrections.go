@@ -79,9 +79,6 @@ func (c *correction) addedKeys() int64 { return count(len(c.pieces) > 0) - count
 // appendCorrections writes a line for each changed key after the listing.
 func appendCorrections(out *output, listed *keyIndex, changes *changeSet) error {
 	write := func(c *correction) error {
-		if len(c.pieces) == 0 && !c.wasListed {
-			return nil
-		}
 		out.records++
 		if len(c.pieces) == 0 {
 			out.onProgress(c.addedKeys(), 0)

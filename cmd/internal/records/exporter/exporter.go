@@ -13,6 +13,7 @@ package exporter
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -58,11 +59,14 @@ type output struct {
 	records    int64                               // lines with a key, without the non-final parts of collections
 	onListed   func(line []byte, final bool) error // may be nil
 	onProgress func(keys, bytes int64)
+	changes    *changeSet
+	partMember []byte // the keyMember of the last line, if that is a non-final part; otherwise nil
 }
 
 func (e *Export) run(ctx context.Context, out *output, correct func(*output, *changeSet) error) (err error) {
 	out.Writer, out.onProgress = bufio.NewWriterSize(out.marks, writeBufferBytes), e.OnProgress
 	changes := new(changeSet)
+	out.changes = changes
 	defer func() { err = errors.Join(err, changes.close()) }()
 	if err := e.copyMoment(ctx, out, changes); err != nil {
 		if out.Flush() == nil {
@@ -96,12 +100,18 @@ func (e *Export) copyMoment(ctx context.Context, out *output, changes *changeSet
 	if err := logs.followDuring(ctx, func(ctx context.Context) error { return list(ctx, out.addListed) }); err != nil {
 		return err
 	}
+	if err := out.endParts(); err != nil {
+		return err
+	}
 	return logs.reachMoment(ctx, e.Timeout, list)
 }
 
 // addListed writes a line of the listing.
 func (o *output) addListed(line []byte) error {
 	final := !rest.IsNonFinalPart(line)
+	if err := o.trackParts(line, final); err != nil {
+		return err
+	}
 	if o.onListed != nil {
 		if err := o.onListed(line, final); err != nil {
 			return err
@@ -111,6 +121,34 @@ func (o *output) addListed(line []byte) error {
 	o.onProgress(count(final), int64(len(line)))
 	_, err := o.Write(line)
 	return err
+}
+
+// trackParts notices a collection whose lines end before its last part.
+func (o *output) trackParts(line []byte, final bool) error {
+	if final && o.partMember == nil {
+		return nil
+	}
+	member, err := keyMember(line)
+	if err == nil && !bytes.Equal(member, o.partMember) {
+		err = o.endParts()
+	}
+	o.partMember = nil
+	if !final {
+		o.partMember = bytes.Clone(member)
+	}
+	return err
+}
+
+// endParts withdraws a collection that has vanished during its listing. If it has expired, no log may show that yet.
+func (o *output) endParts() error {
+	if o.partMember == nil {
+		return nil
+	}
+	key, err := decodeKeyMember(o.partMember)
+	if err != nil {
+		return err
+	}
+	return o.changes.addVanished(key)
 }
 
 func count(present bool) int64 {

@@ -25,6 +25,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/records"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -47,6 +48,8 @@ type model struct {
 	breaks      bool              // the listing fails after its first key
 	standbyCuts int               // cuts that still find a standby between two moments of its source
 	atCut       map[string]string // the keys at the last cut
+
+	fixedListing func() []byte // nil: the listing has the values
 }
 
 func newModel(t *testing.T, seed uint64, keys int) *model {
@@ -109,6 +112,9 @@ func (m *model) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (m *model) list() []byte {
+	if m.fixedListing != nil {
+		return m.fixedListing()
+	}
 	var text bytes.Buffer
 	for last := "p/"; ; m.step() {
 		keys := slices.Sorted(maps.Keys(m.values))
@@ -245,9 +251,71 @@ func TestNoBeginningOfAnExportIsImported(t *testing.T) {
 	lines := slices.Collect(strings.Lines(text))
 	_, _, err = importText(t, strings.Join(slices.Delete(slices.Clone(lines), 1, 2), ""))
 	require.ErrorContains(t, err, "del(.keys)")
-	for _, whole := range []string{text + text, strings.Join(lines[2:], ""), strings.Join(lines[1:3], "")} {
+	for first := 1; first < len(lines); first++ {
+		_, _, err = importText(t, strings.Join(lines[first:], ""))
+		require.ErrorContains(t, err, "first line is missing")
+	}
+	for _, whole := range []string{text + text, strings.Join(lines[1:3], "")} {
 		_, _, err = importText(t, whole)
 		require.NoError(t, err, "joined exports and selected lines are no failures")
+	}
+}
+
+// partLines returns the three lines of a collection.
+func partLines(t *testing.T, key string) (lines []string) {
+	packer := tree.Packer{MaxBytes: 10, Send: func(contentType string, part []byte) error {
+		var line strings.Builder
+		err := writeLine(&line, []byte(key), part, &kringv1.Attributes{ContentType: contentType})
+		lines = append(lines, line.String())
+		return err
+	}}
+	for number := range uint64(2) {
+		require.NoError(t, packer.Add(tree.Entry{Number: number + 1, Page: "a long page"}))
+	}
+	require.NoError(t, packer.Finish(tree.ContentTypePrefix+"hash", "head"))
+	require.Len(t, lines, 3)
+	return lines
+}
+
+// exportListing exports a fixed listing, during which a key may be deleted.
+func exportListing(t *testing.T, listing, deleted string, toFile bool) string {
+	m := newModel(t, 1, 0)
+	m.fixedListing = func() []byte {
+		if key := []byte(deleted); deleted != "" {
+			id := ring.PartitionOf(key, modelPartitions)
+			m.logs[id] = append(m.logs[id], &kringv1.BackupRecord{Key: key, Kind: kringv1.BackupRecord_KIND_DELETED})
+		}
+		return []byte(listing + `{"complete":true}` + "\n")
+	}
+	text, _, err := m.export(toFile)
+	require.NoError(t, err)
+	return text
+}
+
+func TestCollectionThatVanishesDuringItsListingIsWithdrawn(t *testing.T) {
+	parts, other := strings.Join(partLines(t, "p/b")[:2], ""), `{"key":"p/%s","bytes":1,"value":"1"}`+"\n"
+	for _, listing := range []string{parts, fmt.Sprintf(other, "a") + parts, parts + fmt.Sprintf(other, "c")} {
+		for _, deleted := range []string{"p/b", ""} { // no log has an expiry yet
+			for _, toFile := range []bool{false, true} {
+				values, _, err := importText(t, exportListing(t, listing, deleted, toFile))
+				require.NoError(t, err)
+				require.NotContains(t, values, "p/b")
+				require.Len(t, values, strings.Count(listing, `"value":"1"`))
+			}
+		}
+	}
+}
+
+func TestExportThatLacksAnyLineOfACollectionIsRefused(t *testing.T) {
+	for _, listing := range [][]string{partLines(t, "p/a"), append(partLines(t, "p/a"), partLines(t, "p/b")...)} {
+		text := exportListing(t, strings.Join(listing, ""), "", false)
+		_, _, err := importText(t, text)
+		require.NoError(t, err)
+		lines := slices.Collect(strings.Lines(text))
+		for i := range lines {
+			_, _, err := importText(t, strings.Join(slices.Delete(slices.Clone(lines), i, i+1), ""))
+			require.Error(t, err, "without line %d", i+1)
+		}
 	}
 }
 
