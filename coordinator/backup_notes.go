@@ -1,9 +1,11 @@
 package coordinator
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"slices"
 	"strings"
 	"time"
 
@@ -61,10 +63,7 @@ func (c *Coordinator) updateBackupNotes(
 		return nil, kverr.New(kverr.ReadOnly, f.Reason()) // the restore ends before it raises versions, or counts as unfinished
 	}
 	req.NewestLevel = levelToRecord(req.GetNewestLevel())
-	if r := req.GetRestore(); r != nil {
-		r.Inherited, r.Closed = false, false
-	}
-	if err := prepareClosedRange(ctx, c, req); err != nil {
+	if err := prepareRestoreNote(ctx, c, req); err != nil {
 		return nil, err
 	}
 	err := c.proposeForBackup("note_backup",
@@ -74,17 +73,31 @@ func (c *Coordinator) updateBackupNotes(
 	}
 	notes := cmp.Or(proto.CloneOf(c.fsm.backupNotes()), new(kringv1.BackupNotes))
 	settings, _ := c.fsm.settingsAndStandby()
-	notes.Fence = settings.Fence.Number
+	notes.Fence, notes.Level = settings.Fence.Number, settings.Level
 	return notes, nil
 }
 
-// prepareClosedRange checks a request that would close or open a range. Coordinators that were set back must not change
-// the fence, because its new number could override a later role that only the nodes know.
-func prepareClosedRange(ctx context.Context, c *Coordinator, req *kringv1.NoteBackupRequest) error {
-	settings := c.mapFeed.table().Settings
-	req.CloseRange = req.GetCloseRange() && settings.Level >= clusterlevel.ClosedRanges
-	opens := req.GetForget() && restoring.Has(settings.Fence.Restoring, string(req.GetRestore().GetToPrefix()))
-	if req.CloseRange || opens {
+// prepareRestoreNote checks a request that would claim, close or open a range. Coordinators that were set back must not
+// change the fence, because its new number could override a later role that only the nodes know.
+func prepareRestoreNote(ctx context.Context, c *Coordinator, req *kringv1.NoteBackupRequest) error {
+	settings, r := c.mapFeed.table().Settings, req.GetRestore()
+	if r == nil || settings.Level < clusterlevel.RestoreOwners {
+		req.Claim, req.KeepClosed = nil, nil
+	}
+	if r == nil {
+		return nil
+	}
+	r.Inherited, r.Closed, r.Unwritten = false, false, false
+	if settings.Level < clusterlevel.RestoreOwners {
+		r.Holder, r.Fence = 0, 0
+	}
+	outside := func(p []byte) bool { return !bytes.HasPrefix(p, r.GetToPrefix()) || len(p) > ring.MaxKeyBytes }
+	if kept := req.GetKeepClosed(); len(kept) > restoring.MaxKeptClosed || slices.ContainsFunc(kept, outside) {
+		return kverr.Newf(kverr.BadRequest, "a restore may keep %d parts of its own range closed", restoring.MaxKeptClosed)
+	}
+	old := restoring.Find(settings.Fence.Restoring, string(r.GetToPrefix()))
+	releases := req.GetForget() && (!old.Open || old.Owner != 0)
+	if req.GetCloseRange() || req.Claim != nil || releases {
 		return checkNoRollback(ctx, c)
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/role/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -41,9 +42,12 @@ func (s fenceServer) changeFence(_ context.Context, req *kringv1.ChangeFenceRequ
 			return nil, err
 		}
 	}
-	if next := req.GetNext(); next != nil { // older coordinators stop at these fields
-		next.Restoring = nil
-		next.Loading = next.GetLoading() && s.c.mapFeed.table().Settings.Level >= clusterlevel.ClosedRanges
+	req.ReplacesRanges = req.GetReplacesRanges() && s.c.mapFeed.table().Settings.Level >= clusterlevel.RestoreOwners
+	switch next := req.GetNext(); {
+	case len(next.GetRestoring()) > restoring.MaxBytes:
+		return nil, kverr.Newf(kverr.BadRequest, "the closed ranges have more than %d bytes", restoring.MaxBytes)
+	case next != nil:
+		next.Restoring = []byte(restoring.ClosedIn(string(next.GetRestoring())))
 	}
 	return s.proposeFenceCommand("change_fence", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: req}})
 }

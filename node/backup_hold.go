@@ -4,11 +4,14 @@ import (
 	"context"
 	"time"
 
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/node/internal/backup"
+	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/ringpb"
 )
 
 // The moment of a backup. A gateway makes every primary hold. When all have answered, at a time T, it ends the holds and
@@ -35,6 +38,7 @@ const (
 type backupServer struct {
 	*backup.Server
 	engine *engine
+	fence  *fence.Gate
 }
 
 // backupState is what the engine knows of backups. engine.mu guards it.
@@ -59,6 +63,9 @@ func (s backupServer) HoldWrites(ctx context.Context, req *kringv1.HoldWritesReq
 	id, limit := req.GetHold(), time.Duration(req.GetMillis())*time.Millisecond
 	if id == 0 || limit > maxHoldDuration {
 		return nil, kverr.ToGRPC(kverr.Newf(kverr.BadRequest, "a hold has a number, and lasts at most %v", maxHoldDuration))
+	}
+	if len(req.GetPrefix()) > 0 {
+		return &kringv1.HoldWritesResponse{}, kverr.ToGRPC(s.fence.Pause(id, req.GetPrefix(), limit))
 	}
 	e := s.engine
 	if req.GetDecisions() {
@@ -147,6 +154,10 @@ func (s backupServer) takenPositions(req *kringv1.GetPositionsRequest) (*kringv1
 	defer e.mu.Unlock()
 	now := e.now()
 	resp := &kringv1.BackupPositions{UnixMillis: int64(e.clock.millis(now)), Disks: disks}
+	// A restore that lacks a write in these positions cannot end before the hold does, so its range is still closed.
+	settings := s.Table().Settings
+	resp.Restoring = []byte(restoring.ClosedIn(s.fence.CurrentFence().Restoring))
+	resp.DefaultTtls, resp.Revision = ringpb.FromDefaultTTLs(settings.DefaultTTLs), &settings.Revision
 	if req.GetHold() != 0 {
 		held, ok := e.endWriteHold(req.GetHold())
 		if !ok {
@@ -161,7 +172,9 @@ func (s backupServer) takenPositions(req *kringv1.GetPositionsRequest) (*kringv1
 		if p.Unsettled && req.GetHold() != 0 {
 			return nil, kverr.ToGRPC(kverr.Newf(kverr.Unavailable, "a transaction of partition %d is not complete", p.Partition))
 		}
-		resp.Partitions = append(resp.Partitions, s.PositionAt(p, p.Taken))
+		at := s.PositionAt(p, p.Taken)
+		at.Unsettled = p.FirstUnsettled
+		resp.Partitions = append(resp.Partitions, at)
 	}
 	return resp, nil
 }

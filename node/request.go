@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/replica"
@@ -94,8 +93,8 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 			r.fenceErr = refusal
 		}
 	}
-	if r.fenceErr == nil && n.fence.Closes(req) {
-		return restoring.ErrClosed
+	if refusal := n.fence.CheckRanges(req, r.fencePermit); refusal != nil && r.fenceErr == nil {
+		return refusal
 	}
 	if full := n.diskReader().nodeWithoutSpace(r, req); full != "" && r.fenceErr == nil {
 		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", full)

@@ -35,7 +35,7 @@ func (n *Node) createSideJobs() {
 	n.engine.feeds = feed.Server{Host: h, Go: n.streamReceivers.Go, Closing: n.closeClientStreams, RecordLoad: n.partitionLoad.CountChanges}
 	n.backups = backupServer{backup.New(backup.Config{
 		Host: h, Position: n.engine.position, WaitForBudget: n.reserveSentBytes, ChargeBudget: n.chargeSentBytes, ThrottledRate: n.moveBudget.ThrottledRate,
-	}), n.engine}
+	}), n.engine, &n.fence.Gate}
 	n.strays = &strayCollector{node: n}
 	n.checker, n.repairer = integrity.New(&integrity.Config{
 		Host: h, CheckInterval: n.cfg.CheckEvery, DialOptions: n.dialOptions(), WaitForBudget: n.waitForMoveBudget, Fail: n.engine.fail,

@@ -14,15 +14,16 @@ const (
 
 // Fence is the setting that stops the writes of clients. The zero value is open.
 type Fence struct {
-	// Number rises with every change. A write into a standby carries it, so a change ends the right of every earlier writer.
+	// Number rises with every change. A process that restores keys owns them under the number that its own change
+	// has set. Its writes carry that number, so a later owner ends the right of every earlier one.
 	Number   uint64
 	Holder   uint64 // random ID of the process that has set the fence
 	Mode     FenceMode
 	Promoted bool // the cluster was a standby, and never becomes one again
-	// Restoring lists the prefixes that are closed to the reads and writes of clients until their restores end, in any
-	// Mode. Its encoding is internal; empty: none. From cluster level 16 on.
+	// Restoring lists the ranges of unfinished restores: their owners, and whether they are closed to the reads and
+	// writes of clients, in any Mode. Its encoding is internal; empty: none.
 	Restoring string
-	// Loading closes all keys in the same way, until a standby has completed its first load. Its end keeps Number.
+	// Loading closes all keys to clients, until a standby has completed its first load. Its end keeps Number.
 	Loading bool
 }
 

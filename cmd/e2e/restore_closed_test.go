@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 // TestRestoreClosesItsRange kills two restores, and checks what clients and probes see until they end.
@@ -74,10 +76,32 @@ func TestRestoreClosesItsRange(t *testing.T) {
 
 	killRestore("--prefix", "users/", "--to-prefix", "old/")
 	require.ErrorContains(t, redis.Set(ctx, "old/counter", 1, 0).Err(), closed)
+	require.ErrorContains(t, redis.BLPop(ctx, 0, "old/queue").Err(), closed)
+	for _, path := range []string{"/v1/kv/old/absent?wait=30s", "/v1/watch?prefix=old/"} {
+		require.Equal(t, http.StatusServiceUnavailable, probe(path), path)
+	}
+	for _, command := range []string{"du", "export"} {
+		o.fails(t, closed, command, "old/")
+		o.ok(t, command, "users/")
+	}
+	cut, err := o.rest[0].ExportClient(callWithin, []byte("users/")).Positions(ctx, true)
+	require.NoError(t, err)
+	own := &kringv1.BackupPositions{ClusterId: cut.ClusterId, UnixMillis: cut.UnixMillis, Partitions: cut.Partitions}
+	require.True(t, proto.Equal(own, cut), "an export holds no writes, and sees nothing of other ranges: %v", cut)
+	o.fails(t, "is not finished", "restore", dir, "--prefix", "user/", "--to-prefix", "old/")
 	require.NoError(t, redis.Incr(ctx, "users/counter").Err())
 	o.ok(t, "ls", "users/")
 	require.Equal(t, http.StatusOK, probe("/readyz"))
 	require.Contains(t, o.ok(t, "status"), "--abandon")
+	require.Contains(t, o.ok(t, "backup", dir), "except for the range of an unfinished restore")
+	calls := o.rest[0].BackupClient(callWithin, 1)
+	notes, err := calls.UpdateNotes(ctx, new(kringv1.NoteBackupRequest))
+	require.NoError(t, err)
 	o.ok(t, "restore", "--abandon")
 	require.NoError(t, redis.Set(ctx, "old/counter", 1, 0).Err())
+	_, err = calls.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{
+		ClusterId: notes.ClusterId, Fence: notes.Restores[0].Fence,
+		Records: []*kringv1.BackupRecord{{Key: []byte("old/late")}},
+	})
+	require.ErrorContains(t, err, "the right of this process to write has ended")
 }

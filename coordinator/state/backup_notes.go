@@ -1,14 +1,12 @@
 package state
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -42,24 +40,16 @@ func (s *State) updateBackupNotes(index uint64, now int64, c *kringv1.NoteBackup
 		}
 	}
 	fence := s.Table.Settings.Fence
-	if r := proto.CloneOf(c.GetRestore()); r != nil {
-		prefix := string(r.GetToPrefix())
-		r.Closed = !c.GetForget() && (c.GetCloseRange() || restoring.Has(fence.Restoring, prefix))
-		fence.Restoring = restoring.Set(fence.Restoring, prefix, r.Closed)
-		next.Restores = slices.DeleteFunc(next.Restores, func(old *kringv1.RestoreNote) bool {
-			return bytes.Equal(old.GetToPrefix(), r.GetToPrefix())
-		})
-		if !c.GetForget() {
-			r.NotedUnixMillis = now
-			next.Restores = append(next.Restores, r)
-		}
+	number := max(index, fence.Number+1)
+	if next.Restores, fence.Restoring, err = updateRestores(next.Restores, fence, number, now, c); err != nil {
+		return err
 	}
 	if len(next.Restores) > maxRestoreNotes || len(fence.Restoring) > restoring.MaxBytes {
 		return kverr.Newf(kverr.BadRequest,
 			"%d restores are not finished: complete some, or run 'kring restore --abandon'", len(next.Restores)-1)
 	}
 	if fence != s.Table.Settings.Fence {
-		fence.Number = max(index, fence.Number+1)
+		fence.Number = number
 		s.setFence(index, fence)
 	}
 	s.Backups = next
@@ -73,27 +63,6 @@ func addUsedTarget(used []uint64, target uint64) []uint64 {
 	}
 	used = append(slices.DeleteFunc(slices.Clone(used), func(t uint64) bool { return t == target }), target)
 	return used[max(len(used)-maxUsedTargets, 0):]
-}
-
-// markRestoresInherited marks the notes of restores that come from the coordinators' backup. The fence comes from the
-// nodes, and decides which ranges are closed. Each of those gets a note, so that an operator can see and abandon it.
-func (s *State) markRestoresInherited(now int64) {
-	if s.Table.Settings.Level < clusterlevel.Revisions {
-		return
-	}
-	closed := s.Table.Settings.Fence.Restoring
-	s.Backups = proto.CloneOf(s.Backups)
-	for prefix := range restoring.Prefixes(closed) {
-		s.Backups = cmp.Or(s.Backups, new(kringv1.BackupNotes))
-		hasPrefix := func(r *kringv1.RestoreNote) bool { return string(r.GetToPrefix()) == prefix }
-		if !slices.ContainsFunc(s.Backups.Restores, hasPrefix) {
-			note := &kringv1.RestoreNote{ToPrefix: []byte(prefix), NotedUnixMillis: now}
-			s.Backups.Restores = append(s.Backups.Restores, note)
-		}
-	}
-	for _, r := range s.Backups.GetRestores() {
-		r.Inherited, r.Closed = true, restoring.Has(closed, string(r.GetToPrefix()))
-	}
 }
 
 // Streams returns a note for each continuous backup that the cluster expects. The notes must not be modified.

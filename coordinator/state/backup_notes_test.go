@@ -59,6 +59,41 @@ func TestRestoreKeepsItsRangeClosedUntilItsNoteIsRemoved(t *testing.T) {
 	require.Greater(t, open.Number, closed.Number)
 }
 
+func TestOnlyItsOwnerChangesTheRangeOfARestore(t *testing.T) {
+	s := statetest.Formed(t)
+	fence := func() ring.Fence { return s.State.Table.Settings.Fence }
+	note := func(prefix string, number uint64, req *kringv1.NoteBackupRequest) error {
+		req.Restore = &kringv1.RestoreNote{ToPrefix: []byte(prefix), Fence: number}
+		return s.Apply(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteBackup{NoteBackup: req}})
+	}
+	claim := func(prefix string, after uint64) error {
+		return note(prefix, 0, &kringv1.NoteBackupRequest{Claim: &after, CloseRange: true})
+	}
+	require.NoError(t, claim("a/", 0))
+	first := fence()
+	require.NoError(t, claim("a/", 0))
+	require.Equal(t, first, fence(), "a repeated or late claim")
+	statetest.Refused(t, kverr.Conflict, claim("", first.Number))
+	statetest.Refused(t, kverr.Conflict, note("a/1", 0, &kringv1.NoteBackupRequest{}))
+
+	require.NoError(t, claim("a/", first.Number))
+	second := fence()
+	s.ThroughSnapshot()
+	require.False(t, restoring.IsOwner(fence(), first.Number))
+	for _, number := range []uint64{0, first.Number} { // a command of 0.14.0 names none
+		for _, forget := range []bool{false, true} {
+			statetest.Refused(t, kverr.Conflict, note("a/", number, &kringv1.NoteBackupRequest{Forget: forget}))
+		}
+	}
+	require.NoError(t, claim("b/", second.Number))
+	require.True(t, restoring.IsOwner(fence(), second.Number), "beside another range")
+	for range 2 {
+		require.NoError(t, note("a/", second.Number, &kringv1.NoteBackupRequest{Forget: true}))
+	}
+	require.False(t, restoring.ClosesKey(fence(), []byte("a/1")))
+	statetest.Refused(t, kverr.Conflict, note("a/", second.Number, &kringv1.NoteBackupRequest{}))
+}
+
 // The applier of an earlier release lists the keys before its load, and would wait forever for closed ones.
 func TestOnlyItsApplierClosesANewStandby(t *testing.T) {
 	for _, requested := range []bool{false, true} {

@@ -44,9 +44,10 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 	f := ringpb.ToFence(c.GetNext())
 	promotes := old.Standby() && !f.Closed()
 	f.Number, f.Promoted = max(index, old.Number+1), old.Promoted || promotes
-	f.Restoring = old.Restoring
-	beginsClosed := f.Loading && !old.Standby() && s.Table.Settings.Level >= clusterlevel.ClosedRanges
-	f.Loading = f.Standby() && (old.Loading || beginsClosed)
+	if !c.GetReplacesRanges() || !old.Standby() {
+		f.Restoring = old.Restoring
+	}
+	f.Loading = f.Standby() && (old.Loading || f.Loading && !old.Standby())
 	withdraws := old.Mode == ring.FenceReadOnly && f.Mode == ring.FenceClosing && s.supportsStandbyRecord() // see role.ReadOnlyLeaseDuration
 	switch {
 	case !withdraws && !slices.Contains(fenceTransitions[old.Mode], f.Mode):
@@ -57,6 +58,9 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 		return kverr.New(kverr.Conflict, "the keys of the standby are not those of one moment: run the command again")
 	}
 	s.setFence(index, f)
+	if promotes { // the source's closed ranges are now this cluster's
+		s.syncRestoreNotes(now)
+	}
 	if f.Standby() && (s.Standby == nil || !old.Standby()) {
 		s.Standby = &kringv1.StandbyNote{NotedUnixMillis: now, CurrentUnixMillis: now}
 	}

@@ -4,7 +4,7 @@
 package clusterlevel
 
 // Newest is the highest level that this release supports.
-const Newest = 16
+const Newest = 17
 
 // Floor is the lowest level at which this release serves, and FloorRelease the release before this one, whose highest
 // level it is. The leader raises a cluster that was stored at a lower level.
@@ -30,5 +30,8 @@ const (
 	Revisions     = 11 // settings have a revision; coordinators record the releases of appliers and backups
 	History       = 12 // coordinators keep their newest decisions, and notes of losses
 	Intents       = 15 // coordinators keep the intent of each move, and count a copy when it has arrived
-	ClosedRanges  = 16 // the fence closes the keys that a restore or a standby's first load has yet to complete
 )
+
+// RestoreOwners is the level from which the fence names the owner of each restore's range, a standby closes the ranges
+// of its source, and nodes report closed ranges and unsettled transactions with their positions.
+const RestoreOwners = 17

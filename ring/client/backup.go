@@ -11,10 +11,12 @@ import (
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/progress"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/ringpb"
 )
 
 // Backups has the calls with which gateways serve kring backup and kring restore. In a secure cluster, they need the
@@ -77,7 +79,12 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 	err = b.retry(ctx, func(t *ring.Table) (failure *kverr.Error) {
 		// No write waits for a node that is known not to answer.
 		began := time.Now()
-		if resp, failure = b.fetchPositions(ctx, t, &kringv1.GetPositionsRequest{Stream: req.GetStream()}); failure != nil || !req.GetExact() {
+		wanted := t.Partitions
+		if id, ok := (&Range{Prefix: req.GetPrefix()}).onePartition(len(wanted)); ok && !req.GetExact() {
+			wanted = wanted[id : id+1]
+		}
+		resp, failure = b.fetchPositions(ctx, t, wanted, &kringv1.GetPositionsRequest{Stream: req.GetStream()})
+		if failure != nil || !req.GetExact() {
 			return failure
 		}
 		// With distant nodes, a limit below some round trips would only stall the writes and fail.
@@ -115,28 +122,44 @@ func (b Backups) takeCut(ctx context.Context, t *ring.Table, limit time.Duration
 		refused = b.holdWrites(ctx, t, hold)
 	}
 	// Also after a refusal, to end the other holds.
-	resp, failure := b.fetchPositions(ctx, t, &kringv1.GetPositionsRequest{Hold: hold.Hold, Stream: continuous})
+	end := &kringv1.GetPositionsRequest{Hold: hold.Hold, Stream: continuous}
+	resp, failure := b.fetchPositions(ctx, t, t.Partitions, end)
 	return resp, cmp.Or(refused, failure)
 }
 
+// PauseWrites makes one attempt to begin or end a pause of the writes to a prefix, at all primaries.
+func (b Backups) PauseWrites(ctx context.Context, req *kringv1.HoldWritesRequest) error {
+	if failure := b.holdWrites(ctx, b.client.Table(), req); failure != nil {
+		return failure
+	}
+	return nil
+}
+
 func (b Backups) holdWrites(ctx context.Context, t *ring.Table, req *kringv1.HoldWritesRequest) *kverr.Error {
-	return b.callPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
+	return b.callPrimaries(ctx, t, t.Partitions, func(ctx context.Context, n kringv1.BackupServiceClient) error {
 		_, err := n.HoldWrites(ctx, req)
 		return err
 	})
 }
 
-func (b Backups) fetchPositions(ctx context.Context, t *ring.Table, req *kringv1.GetPositionsRequest) (*kringv1.BackupPositions, *kverr.Error) {
-	all := &kringv1.BackupPositions{ClusterId: t.Settings.ClusterID, Partitions: make([]*kringv1.BackupPosition, len(t.Partitions))}
+// fetchPositions returns the positions of the wanted partitions, which are neighbors in t. The others have seq 0.
+func (b Backups) fetchPositions(
+	ctx context.Context, t *ring.Table, wanted []ring.Partition, req *kringv1.GetPositionsRequest,
+) (*kringv1.BackupPositions, *kverr.Error) {
+	all := &kringv1.BackupPositions{
+		ClusterId: t.Settings.ClusterID, Partitions: make([]*kringv1.BackupPosition, len(t.Partitions)),
+		DefaultTtls: ringpb.FromDefaultTTLs(t.Settings.DefaultTTLs), Revision: new(t.Settings.Revision),
+	}
 	var mu sync.Mutex
 	var times []int64
 	own := time.Duration(wallclock.UnixNano(time.Now())).Milliseconds()
-	failure := b.callPrimaries(ctx, t, func(ctx context.Context, n kringv1.BackupServiceClient) error {
+	failure := b.callPrimaries(ctx, t, wanted, func(ctx context.Context, n kringv1.BackupServiceClient) error {
 		resp, err := n.GetPositions(ctx, req)
 		mu.Lock()
 		defer mu.Unlock()
 		times, all.HeldMicros = append(times, resp.GetUnixMillis()), max(all.HeldMicros, resp.GetHeldMicros())
 		all.Disks = append(all.Disks, resp.GetDisks()...)
+		b.addSettings(all, resp)
 		for _, p := range resp.GetPartitions() {
 			// The epoch rules out a primary that an operator has overridden, which may still have its lease.
 			if known := t.Partition(ring.PartitionID(p.GetPartition())); known != nil && p.GetEpoch() >= uint64(known.Epoch) {
@@ -146,12 +169,26 @@ func (b Backups) fetchPositions(ctx context.Context, t *ring.Table, req *kringv1
 		return err
 	})
 	for id, p := range all.Partitions {
-		if p == nil {
+		if id < int(wanted[0].ID) || id > int(wanted[len(wanted)-1].ID) {
+			all.Partitions[id] = &kringv1.BackupPosition{Partition: uint32(id)}
+		} else if p == nil {
 			return nil, cmp.Or(failure, kverr.Newf(kverr.Unavailable, "partition %d does not serve: see kring status", id))
 		}
 	}
 	all.UnixMillis = cutTimeMillis(own, times)
 	return all, failure
+}
+
+// addSettings adds the closed ranges and the default TTLs of a node's answer, which may be nil. The nodes decide about
+// each write, so their state counts, even if the partition map of this client is old.
+func (b Backups) addSettings(all, node *kringv1.BackupPositions) {
+	closed := string(node.GetRestoring())
+	if node == nil || node.Revision == nil { // a node of 0.14.0 reports neither
+		closed = b.client.Table().Settings.Fence.Restoring
+	} else if node.GetRevision() >= all.GetRevision() {
+		all.DefaultTtls, all.Revision = node.GetDefaultTtls(), node.Revision
+	}
+	all.Restoring = []byte(restoring.ClosedIn(string(all.Restoring), closed))
 }
 
 // cutTimeMillis returns the moment of a cut. own is this process's time while all nodes held. The nodes' times are less exact: they
@@ -177,11 +214,11 @@ func (b Backups) withBulkConn() Backups { return Backups{client: b.client, useBu
 // backupCall is one call to a node. It returns a gRPC error.
 type backupCall func(ctx context.Context, n kringv1.BackupServiceClient) error
 
-// callPrimaries calls all nodes that are primaries, at the same time. It returns when all have answered or failed.
-func (b Backups) callPrimaries(ctx context.Context, t *ring.Table, call backupCall) *kverr.Error {
+// callPrimaries calls the primaries of some partitions at the same time. It returns when all have answered or failed.
+func (b Backups) callPrimaries(ctx context.Context, t *ring.Table, of []ring.Partition, call backupCall) *kverr.Error {
 	leads := make(map[ring.NodeID]bool)
-	for i := range t.Partitions {
-		leads[t.Partitions[i].Primary.Node] = true
+	for i := range of {
+		leads[of[i].Primary.Node] = true
 	}
 	failures := make(chan *kverr.Error, len(leads))
 	for id := range leads {

@@ -68,7 +68,6 @@ func (b Backups) takeCutWithFence(
 	if failure != nil {
 		return nil, failure
 	}
-	at.Restoring = []byte(cmp.Or(f.Restoring, b.client.Table().Settings.Fence.Restoring))
 	if f.Mode != ring.FenceReadOnly {
 		return at, nil
 	}

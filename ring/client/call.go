@@ -98,7 +98,8 @@ func (c *Client) do(ctx context.Context, q *call) (_ *kringv1.Response, err erro
 	w.isJobRead = !ok && !q.isMutation && progress.IsJob(ctx)
 	w.deadline, w.streamEnforcesDeadline = deadline, !ok && !w.isJobRead
 	c.initRequest(w, q)
-	w.request.Restore = restoring.HasPass(ctx)
+	owner, passes := restoring.PassOf(ctx)
+	w.request.Restore, w.request.Fence = passes, max(q.fence, owner)
 	// A job reads from primaries, because a near read would abandon a long transfer.
 	if c.nearChooser != nil && c.nearChooser.Zone() != "" && !w.isJobRead && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
 		return c.readInZone(ctx, q, w)
@@ -162,7 +163,6 @@ func (c *Client) initRequest(w *waiter, q *call) {
 	}
 	w.bytes = len(q.key) + len(q.value) + len(r.IdempotencyKey)
 	r.ReadLimit, r.ReserveExtraMillis = uint32(q.readLimit), uint32(q.extraReservationTime.Milliseconds())
-	r.Fence = q.fence
 	r.Parts, r.Guarded, w.hasReservation = q.parts, q.guarded, q.reservation != 0 || q.holdsReservation
 	for _, p := range q.parts {
 		w.bytes += len(p.GetKey()) + len(p.GetValue()) + p.GetAttributes().SizeVT() + p.GetCondition().SizeVT()

@@ -187,19 +187,11 @@ func (s *scan) startReadAhead(ctx context.Context) (stop func()) {
 }
 
 func newScan(c *Client, r *Range) *scan {
-	s := &scan{client: c, from: bytes.Clone(r.Start), reverse: r.Reverse, withValues: r.Values, timeout: c.cfg.Timeout}
+	s := &scan{client: c, reverse: r.Reverse, withValues: r.Values, timeout: c.cfg.Timeout}
 	if len(r.Separator) > 0 {
 		s.folders = folder.Rule{Separator: bytes.Clone(r.Separator), PrefixBytes: len(r.Prefix)}
 	}
-	if len(r.End) > 0 {
-		s.to = bytes.Clone(r.End)
-	}
-	if bytes.Compare(r.Prefix, s.from) > 0 {
-		s.from = bytes.Clone(r.Prefix)
-	}
-	if end := prefixEnd(r.Prefix); end != nil && (s.to == nil || bytes.Compare(end, s.to) < 0) {
-		s.to = end
-	}
+	s.from, s.to = r.bounds()
 	partitions := len(c.cachedRing.Table().Partitions)
 	if id, ok := r.onePartition(partitions); ok {
 		s.unassigned = []ring.PartitionID{id}
@@ -211,6 +203,18 @@ func newScan(c *Client, r *Range) *scan {
 		s.pageLimit = uint32(min(r.Limit, maxScanPageKeys))
 	}
 	return s
+}
+
+// bounds returns the first key that r can have, and the first key after those; nil: there is none.
+func (r *Range) bounds() (from, to []byte) {
+	from, to = r.Start, prefixEnd(r.Prefix)
+	if bytes.Compare(r.Prefix, from) > 0 {
+		from = r.Prefix
+	}
+	if len(r.End) > 0 && (to == nil || bytes.Compare(r.End, to) < 0) {
+		to = bytes.Clone(r.End)
+	}
+	return bytes.Clone(from), to
 }
 
 // onePartition returns the partition of all keys of r, if r is one key or its prefix has a whole hash tag.

@@ -34,7 +34,7 @@ func (s *scan) limitToWindow(l *kringv1.ScanRequest_Listing) *kringv1.ScanReques
 
 // scan sends a listing. Its timeout runs only while no data arrives.
 func (n *node) scan(ctx context.Context, req *kringv1.ScanRequest) (resp *kringv1.ScanResponse, _ *kverr.Error) {
-	req.Restore = restoring.HasPass(ctx)
+	_, req.Restore = restoring.PassOf(ctx)
 	conn := n.conn
 	if !req.Count && !req.Positions && mayBeBulk(req.Values, req.Limit) ||
 		slices.ContainsFunc(req.Listings, func(l *kringv1.ScanRequest_Listing) bool { return mayBeBulk(l.Values, l.Limit) }) {

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/kringdb/kring/internal/keyfilter"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
@@ -118,6 +119,10 @@ func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter
 			yield(nil, kverr.Newf(kverr.KeyTooLong, "the prefix is longer than a key can be: %d bytes", ring.MaxKeyBytes))
 			return
 		}
+		if len(o.Since) == 0 && o.Absent == 0 && c.closesRange(&r) { // a watch that resumes was open before
+			yield(nil, restoring.ErrClosed)
+			return
+		}
 		run := &watchRun{client: c, watch: newWatch(r, len(c.Table().Partitions)), yield: yield}
 		run.skipsRenewals = o.SkipRenewals
 		if o.Absent != 0 && run.scope.partitionCount == 1 {
@@ -127,6 +132,13 @@ func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter
 			yield(nil, err)
 		}
 	}
+}
+
+// closesRange reports whether the partition map closes a key of r for a restore. Nodes cannot refuse a watch for that,
+// because they do not see whether it is new.
+func (c *Client) closesRange(r *Range) bool {
+	from, to := r.bounds()
+	return restoring.ClosesRange(c.Table().Settings.Fence, string(from), string(to))
 }
 
 func newWatch(r Range, partitions int) *watch {

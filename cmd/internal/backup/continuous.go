@@ -70,7 +70,7 @@ type continuousRun struct {
 	claim          *claim
 	forceSegment   atomic.Bool // the next cut needs a segment
 	isStandby      atomic.Bool // the cluster is a standby, so an unchanged state is no current one
-	tokens         tokenWatch
+	settings       settingsWatch
 
 	cuts                   cutQueue
 	cursorMu               sync.Mutex // guards cursor; also held during a request
@@ -232,7 +232,7 @@ func (r *continuousRun) run(ctx context.Context) error {
 		began := time.Now()
 		group, period := errgroup.WithContext(ctx)
 		for _, loop := range []func(context.Context) error{
-			r.cutLoop, r.readLoop, r.writeLoop, r.backupLoop, r.auditLoop, r.reportLoop, r.tokenLoop, r.idleMarkerLoop,
+			r.cutLoop, r.readLoop, r.writeLoop, r.backupLoop, r.auditLoop, r.reportLoop, r.settingsLoop, r.idleMarkerLoop,
 		} {
 			group.Go(func() error { return loop(period) })
 		}
@@ -279,6 +279,7 @@ func (r *continuousRun) stop(ctx context.Context) error {
 	var last *kringv1.BackupPositions
 	err := r.saveIdleTime()
 	if err == nil {
+		r.readLastSettings(ctx)
 		var writing errgroup.Group // the segments that wait are saved even if the cluster is gone
 		writing.Go(func() error { return r.retry(ctx, r.outbox.flush) })
 		err = r.retry(ctx, func(ctx context.Context) (err error) {

@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"slices"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
@@ -20,13 +22,14 @@ type logCursor struct {
 	fence    uint64              // the fence of the last cut, if the cluster was read-only; 0: it was not
 	metadata archive.CutMetadata // the metadata of the last cut in this folder
 	disks    archive.Disks       // the disks of the last cut
-	tokens   *savedTokens        // the newest ones in this folder; nil: none
+	settings []byte              // the JSON of the newest ones in this folder; nil: none
 
 	// The next segment.
 	pages             []*kringv1.LogPage
 	bytes             int
 	changedPartitions map[uint32]bool
-	newTokens         *[]byte // nil: none
+	newSettings       *[]byte // see SegmentHeader
+	newTokens         *[]byte
 }
 
 // newLogCursor returns the cursor of a continuous backup that has no segment after a backup.
@@ -66,6 +69,27 @@ func (c *logCursor) addPage(page *kringv1.LogPage) {
 	}
 }
 
+// setSettings adds settings to the next segment, unless the folder has them.
+func (c *logCursor) setSettings(s *archive.SavedSettings, keys crypt.PublicKeys) error {
+	text, err := json.Marshal(s)
+	if err != nil || bytes.Equal(text, c.settings) {
+		return err
+	}
+	settings, err := archive.Pack(text, keys)
+	if err != nil {
+		return err
+	}
+	if s.HasTokens() {
+		tokens, err := archive.Pack(s.Access, keys)
+		if err != nil {
+			return err
+		}
+		c.newTokens = &tokens
+	}
+	c.settings, c.newSettings = text, &settings
+	return nil
+}
+
 // emitSegment hands the next segment to an outbox.
 func (c *logCursor) emitSegment(to *outbox, keys crypt.PublicKeys, moment int64, partial bool) (err error) {
 	u := &outboxItem{name: archive.SegmentName{After: c.moment, Moment: moment, Partial: partial}, changedPositions: make(map[uint32]archive.Position, len(c.changedPartitions))}
@@ -75,7 +99,7 @@ func (c *logCursor) emitSegment(to *outbox, keys crypt.PublicKeys, moment int64,
 	if u.body, err = archive.EncodePages(c.pages, keys); err != nil {
 		return err
 	}
-	u.tokens, c.newTokens = c.newTokens, nil
+	u.settings, u.tokens, c.newSettings, c.newTokens = c.newSettings, c.newTokens, nil, nil
 	if !partial {
 		u.fence, u.metadata, u.disks = c.fence, c.metadata, c.disks
 	}
@@ -97,6 +121,7 @@ func (c *logCursor) emitIdleTime(to *outbox, keys crypt.PublicKeys) error {
 
 // emitFolder makes the segments after the cursor go into a new folder.
 func (c *logCursor) emitFolder(to *outbox, id string) {
-	c.tokens, c.fence, c.metadata = nil, 0, archive.CutMetadata{} // a reader may begin here, so the next segment repeats them
+	// A reader may begin here, so the next segment repeats these.
+	c.settings, c.fence, c.metadata = nil, 0, archive.CutMetadata{}
 	to.add(&outboxItem{name: archive.SegmentName{After: c.moment, Moment: c.moment}, newFolder: id})
 }

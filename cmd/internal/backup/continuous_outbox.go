@@ -26,7 +26,7 @@ type outboxItem struct {
 	changedPositions map[uint32]archive.Position
 	body             []byte  // the stored form
 	newFolder        string  // the folder; empty: this is a segment
-	tokens           *[]byte // see SegmentHeader
+	settings, tokens *[]byte // see SegmentHeader
 	fence            uint64  // see logCursor
 	metadata         archive.CutMetadata
 	disks            archive.Disks
@@ -181,8 +181,8 @@ func (o *outbox) newBatch(waiting []*outboxItem) (*uploadBatch, error) {
 			o.positions[id] = p
 		}
 		h := archive.SegmentHeader{
-			Name: n.String(), Positions: u.changedPositions, Tokens: u.tokens, ReadOnly: u.fence != 0, Disks: u.disks,
-			CutMetadata: u.metadata,
+			Name: n.String(), Positions: u.changedPositions, Settings: u.settings, Tokens: u.tokens,
+			ReadOnly: u.fence != 0, Disks: u.disks, CutMetadata: u.metadata,
 		}
 		if n.HasAllPositions() {
 			h.Positions = make(map[uint32]archive.Position, len(o.positions))

@@ -9,82 +9,83 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/internal/backoff"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// A segment has the whole list of tokens if that has changed, and at the beginning of a folder. So a standby also learns of revocations.
+// A segment has all of archive.SavedSettings if a part has changed, and at the beginning of a folder. The closed ranges
+// and the default TTLs come with the cut. Only the coordinators know the other parts, and no cut may wait for them, so
+// a loop polls those.
 
-// tokenWatch has the newest list of tokens.
-type tokenWatch struct {
-	fetchMu         sync.Mutex                  // ensures that an older answer never replaces a newer one
-	newest          atomic.Pointer[savedTokens] // nil: not known
-	lastFetchFailed atomic.Bool
+const (
+	limitsInterval   = 10 * time.Second // the limits of moves cost the coordinators more than the tokens
+	lastFetchTimeout = 2 * time.Second  // before the last cut, which must leave time for that
+)
+
+// settingsWatch has the newest settings that the coordinators have reported.
+type settingsWatch struct {
+	fetchMu     sync.Mutex                            // ensures that an older answer never replaces a newer one
+	newest      atomic.Pointer[archive.SavedSettings] // nil: not known
+	tokensStale atomic.Bool                           // the last request for the tokens has failed
 }
 
-// state returns CutMetadata.TokenState. saved is the list that the cut has. The copied tokens of a standby may be stale themselves.
-func (w *tokenWatch) state(saved *savedTokens, staleCopies bool) string {
+// tokenState returns CutMetadata.TokenState for a cut with these settings. The copied tokens of a standby may be stale
+// themselves.
+func (w *settingsWatch) tokenState(saved *archive.SavedSettings, staleCopies bool) string {
 	switch {
-	case w.lastFetchFailed.Load() || staleCopies:
+	case w.tokensStale.Load() || staleCopies:
 		return archive.TokensStale
-	case saved != nil:
+	case saved.HasTokens():
 		return archive.TokensCurrent
 	}
 	return ""
 }
 
-type savedTokens struct {
-	list   *kringv1.AccessList
-	packed []byte // stored like a page
-}
-
-// tokenLoop reads the tokens every second. The keys matter more, so it never fails.
-func (r *continuousRun) tokenLoop(ctx context.Context) error {
+// settingsLoop reads the tokens every second, and the limits less often. The keys matter more, so it never fails.
+func (r *continuousRun) settingsLoop(ctx context.Context) error {
+	var limitsReadAt time.Time
 	for wait, failed := time.Duration(0), false; backoff.Sleep(ctx, wait); {
-		err := r.readTokens(ctx)
-		wait = cutInterval
-		switch {
-		case errors.Is(err, archive.ErrNotAdmin):
-			wait = backupRetryDelay
-		case err != nil && !failed && ctx.Err() == nil:
-			r.Notify(fmt.Sprintf("the continuous backup still runs, but saves no changes of the tokens for now: %v", err))
+		withLimits := time.Since(limitsReadAt) >= limitsInterval
+		if withLimits {
+			limitsReadAt = time.Now()
 		}
-		failed = err != nil
+		tokensErr, limitsErr := r.readSettings(ctx, archive.CoordinatorTimeout, withLimits)
+		wait = cutInterval
+		if errors.Is(tokensErr, archive.ErrNotAdmin) {
+			wait, tokensErr = limitsInterval, nil
+		}
+		err := cmp.Or(tokensErr, limitsErr)
+		if err != nil && !failed && ctx.Err() == nil {
+			r.Notify(fmt.Sprintf("the continuous backup still runs, but saves no changes of the tokens or of the "+
+				"limits for now: %v", err))
+		}
+		failed = err != nil || failed && !withLimits
 	}
 	return context.Cause(ctx)
 }
 
-// readTokens makes the next segment save the present tokens, unless an earlier one has them.
-func (r *continuousRun) readTokens(ctx context.Context) error {
+// readSettings makes the next segment save the present tokens, and maybe the limits, unless an earlier one has them.
+func (r *continuousRun) readSettings(
+	ctx context.Context, timeout time.Duration, withLimits bool,
+) (tokensErr, limitsErr error) {
 	if r.Control == nil {
-		return archive.ErrNotAdmin
+		return archive.ErrNotAdmin, nil
 	}
-	r.tokens.fetchMu.Lock()
-	defer r.tokens.fetchMu.Unlock()
-	limited, cancel := context.WithTimeout(ctx, archive.CoordinatorTimeout)
+	r.settings.fetchMu.Lock()
+	defer r.settings.fetchMu.Unlock()
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	list, err := r.Control.Tokens(limited)
+	s := *cmp.Or(r.settings.newest.Load(), new(archive.SavedSettings))
+	tokensErr = fetchTokens(limited, r.Control, &s)
+	r.settings.newest.Store(new(s))
 	if ctx.Err() == nil {
-		defer r.tokens.lastFetchFailed.Store(err != nil)
+		r.settings.tokensStale.Store(tokensErr != nil)
 	}
-	if err != nil {
-		return err
+	if withLimits {
+		limitsErr = fetchLimits(limited, r.Control, &s)
+		r.settings.newest.Store(&s)
 	}
-	list = cmp.Or(list, new(kringv1.AccessList))
-	if old := r.tokens.newest.Load(); old != nil && proto.Equal(old.list, list) {
-		return nil
-	}
-	b, err := proto.Marshal(list)
-	if err == nil {
-		b, err = archive.Pack(b, r.PublicKeys)
-	}
-	if err == nil {
-		r.tokens.newest.Store(&savedTokens{proto.CloneOf(list), b})
-	}
-	return err
+	return tokensErr, limitsErr
 }
 
 // fenceToSave returns the fence that the segment of a cut names. A planned switch relies on that segment, so it must also have the
@@ -94,8 +95,20 @@ func (r *continuousRun) fenceToSave(ctx context.Context, c *pendingCut) uint64 {
 	if fence == 0 || fence == r.cursor.fence {
 		return fence
 	}
-	if err := r.readTokens(ctx); err != nil && !errors.Is(err, archive.ErrNotAdmin) {
-		return 0 // tokenLoop reports the error
+	err, _ := r.readSettings(ctx, archive.CoordinatorTimeout, true) // settingsLoop reports both errors
+	if err != nil && !errors.Is(err, archive.ErrNotAdmin) {
+		return 0
 	}
 	return fence
+}
+
+// readLastSettings gives the last cut the changes that settingsLoop has not seen, such as a revocation just before.
+func (r *continuousRun) readLastSettings(ctx context.Context) {
+	tokensErr, limitsErr := r.readSettings(ctx, lastFetchTimeout, true)
+	if errors.Is(tokensErr, archive.ErrNotAdmin) {
+		tokensErr = nil
+	}
+	if err := cmp.Or(tokensErr, limitsErr); err != nil {
+		r.Notify(fmt.Sprintf("the last moment may lack the last changes of the tokens or of the limits: %v", err))
+	}
 }

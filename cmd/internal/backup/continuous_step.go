@@ -147,19 +147,25 @@ func (r *continuousRun) readNext(ctx context.Context) (bool, error) {
 // completeCut hands the segment of a cut to the outbox, once the cursor has reached that cut.
 func (r *continuousRun) completeCut(ctx context.Context, c *pendingCut) error {
 	t := r.cursor
+	fence := r.fenceToSave(ctx, c)
+	settings := r.settings.newest.Load().At(c.BackupPositions)
+	if err := t.setSettings(settings, r.PublicKeys); err != nil {
+		return err
+	}
 	// Logs without changes do not prove an idle time if all disks may have been set back since the last cut, or if the
 	// clock may have skipped that time, which then passes with other keys after a correction.
 	unchanged := !t.changedSinceCut && c.primarySurvived
 	if unchanged {
 		t.moment = c.GetUnixMillis()
+		if t.newSettings != nil { // the moment of this cut must select its own settings
+			t.moment--
+		}
 	}
-	fence := r.fenceToSave(ctx, c)
-	tokens := r.tokens.newest.Load()
-	if tokens != t.tokens {
-		t.tokens, t.newTokens = tokens, &tokens.packed
+	facts := archive.CutMetadata{
+		Source:     c.GetStandby().GetSourceUnixMillis(),
+		TokenState: r.settings.tokenState(settings, c.GetStandby().GetTokensStale()),
 	}
-	facts := archive.CutMetadata{Source: c.GetStandby().GetSourceUnixMillis(), TokenState: r.tokens.state(tokens, c.GetStandby().GetTokensStale())}
-	news := fence != t.fence || t.newTokens != nil || facts != t.metadata
+	news := fence != t.fence || t.newSettings != nil || facts != t.metadata
 	t.fence, t.metadata, t.disks = fence, facts, archive.DisksAt(c.BackupPositions)
 	r.isStandby.Store(facts.Source != 0)
 	hasChanges := news || !unchanged || len(t.changedPartitions) > 0

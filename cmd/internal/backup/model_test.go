@@ -141,8 +141,8 @@ type model struct {
 	steady     bool   // only exact positions take time
 	noMarks    bool   // like the nodes of an older release
 
-	neverCloses bool   // like a cluster below clusterlevel.ClosedRanges
-	beforeFence func() // runs before the nodes obey a fence; nil: nothing
+	defaultTTLs []*kringv1.DefaultTTL // nil: its cuts have none, like those of 0.14.0
+	beforeFence func()                // runs before the nodes obey a fence; nil: nothing
 }
 
 type modelLog struct {
@@ -324,7 +324,10 @@ func (m *model) Positions(_ context.Context, exact bool) (*kringv1.BackupPositio
 	}
 	at := &kringv1.BackupPositions{ClusterId: m.id, UnixMillis: m.millis}
 	for prefix, n := range m.notes {
-		at.Restoring = []byte(restoring.Set(string(at.Restoring), prefix, n.GetClosed()))
+		at.Restoring = []byte(restoring.Set(string(at.Restoring), restoring.Range{Prefix: prefix, Open: !n.GetClosed()}))
+	}
+	if m.defaultTTLs != nil {
+		at.DefaultTtls, at.Revision = m.defaultTTLs, new(uint64(1))
 	}
 	if !m.noMarks {
 		starts := append([]*kringv1.DiskStart{{}}, m.starts...)
@@ -427,7 +430,7 @@ func (m *model) UpdateNotes(_ context.Context, req *kringv1.NoteBackupRequest) (
 	case req.Forget:
 		delete(m.notes, string(req.Restore.ToPrefix))
 	case req.Restore != nil:
-		req.Restore.Closed = req.CloseRange && !m.neverCloses || m.notes[string(req.Restore.ToPrefix)].GetClosed()
+		req.Restore.Closed = req.CloseRange || m.notes[string(req.Restore.ToPrefix)].GetClosed()
 		m.notes[string(req.Restore.ToPrefix)] = req.Restore
 	}
 	m.newest, m.streamed = max(m.newest, req.BackupUnixMillis), max(m.streamed, req.StreamUnixMillis)

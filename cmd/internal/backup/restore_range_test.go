@@ -1,8 +1,6 @@
 package backup
 
 import (
-	"maps"
-	"slices"
 	"testing"
 	"time"
 
@@ -34,38 +32,13 @@ func TestWriteJustBeforeTheRangeClosesEndsTheRestore(t *testing.T) {
 	require.Empty(t, into.notes, "the range is open again")
 }
 
-func TestRestoreThatCannotCloseItsRangeFailsAfterAWrite(t *testing.T) {
-	c, to := backedUp(t)
+// Below the level of owners, the nodes still take the writes of a run that has lost its range.
+func TestAbandonedRestoreWithoutAnOwnerFails(t *testing.T) {
+	_, to := backedUp(t)
 	into := newModel("source", 2, 1)
-	into.neverCloses = true
-	key := slices.Min(slices.Collect(maps.Keys(c.values())))
-	into.between = func() { into.put(key, "of a client") }
+	into.between = func() { clear(into.notes) }
 	_, err := readback.Restore(t.Context(), into, to, restoringAll())
-	require.ErrorContains(t, err, "--overwrite")
-	_, err = readback.Restore(t.Context(), into, to, restoringAll())
-	require.ErrorContains(t, err, "the cluster has keys", "a repeat does not accept the client's value")
-}
-
-func TestOwnKeysOfGatewaysAreNoWritesOfClients(t *testing.T) {
-	const script = ".redis/scripts/e0e1" // survives FLUSHALL
-	c, to := newModel("source", 2, 1), newMemory()
-	c.put(script, "return 1")
-	c.put("counter", "1000")
-	_, err := Take(t.Context(), c, to, taking())
-	require.NoError(t, err)
-	for key, fails := range map[string]bool{script: false, "counter": true} {
-		into := newModel("source", 2, 1)
-		into.neverCloses = true
-		into.between = func() { into.put(key, "return 1") }
-		result, err := readback.Restore(t.Context(), into, to, restoringAll())
-		if fails {
-			require.ErrorContains(t, err, "clients have probably written them")
-			continue
-		}
-		require.NoError(t, err)
-		require.EqualValues(t, 1, result.Kept)
-		require.Equal(t, c.values(), into.values())
-	}
+	require.ErrorContains(t, err, "an operator has abandoned it")
 }
 
 func TestClosedRangeStopsOverlappingRestoresAndWholeBackups(t *testing.T) {

@@ -74,12 +74,20 @@ func completeBackups(backups []*archive.Summary) []*archive.Summary {
 	return slices.DeleteFunc(slices.Clone(backups), func(i *archive.Summary) bool { return i.State != archive.Complete })
 }
 
-// newestSettingsBackups returns the backups that have the newest tokens and settings, with the name of what they have.
+// newestSettingsBackups returns the backups that have the newest tokens and settings, and the newest that lacks no
+// closed range, with the name of what they have.
 // A backup lacks the tokens if no administrator took it, and both if no coordinator answered. A restore reads them from the
 // manifest alone, so damaged data files do not matter.
 func newestSettingsBackups(backups []*archive.Summary) map[*archive.Summary]string {
-	var tokens, settings *archive.Summary
+	var tokens, settings, allRanges *archive.Summary
+	lacksRange := false
 	for _, info := range backups {
+		if info.State == archive.Complete {
+			lacksRange = info.Restoring
+			if !lacksRange {
+				allRanges = info
+			}
+		}
 		if info.Manifest == nil || info.Manifest.Settings == nil {
 			continue
 		}
@@ -90,6 +98,9 @@ func newestSettingsBackups(backups []*archive.Summary) map[*archive.Summary]stri
 	}
 	last := map[*archive.Summary]string{settings: "settings"}
 	last[tokens] = "tokens"
+	if lacksRange {
+		last[allRanges] = "keys of a closed range"
+	}
 	delete(last, nil)
 	return last
 }

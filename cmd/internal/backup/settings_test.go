@@ -24,7 +24,7 @@ type control struct {
 }
 
 func newControl(names ...string) *control {
-	c := &control{list: &kringv1.AccessList{Version: 1}}
+	c := &control{settings: api.Settings{Partitions: 4}, list: &kringv1.AccessList{Version: 1}}
 	for _, name := range names {
 		c.list.Tokens = append(c.list.Tokens, &kringv1.Token{Name: name, Hash: []byte(name), Write: [][]byte{[]byte(name)}})
 	}

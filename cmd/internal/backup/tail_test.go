@@ -57,7 +57,7 @@ func (r *tailing) loadBase() {
 	for id := range base.Partitions {
 		require.NoError(t, walk(t.Context(), id, func(rec *record) error { r.keys[string(rec.Key)] = string(rec.Value); return nil }))
 	}
-	r.recordTokens(base.Tokens)
+	r.recordTokens(base.Settings.TokenList())
 }
 
 func (r *tailing) files() []string {
@@ -79,7 +79,7 @@ func (r *tailing) follow() (readback.FollowResult, error) {
 				delete(r.keys, string(rec.Key))
 			}
 		}
-		r.recordTokens(s.Tokens)
+		r.recordTokens(s.Settings.TokenList())
 		if r.failing != nil && r.failing(s) {
 			return errCut
 		}
@@ -308,7 +308,7 @@ func TestSegmentsCarryTokensAndTheFence(t *testing.T) {
 	require.Equal(t, []string{"shop", "confidential"}, r.tokens)
 
 	tokens.list = newControl("confidential").list
-	require.NoError(t, s.readTokens(t.Context()))
+	s.readLastSettings(t.Context())
 	r.requireAt(s.cut())
 	require.Equal(t, []string{"confidential"}, r.tokens, "a revocation needs no change of a key")
 	require.False(t, r.steps[0].ReadOnly)
@@ -326,6 +326,8 @@ func TestSegmentsCarryTokensAndTheFence(t *testing.T) {
 		if n, err := archive.DecodeSegment(name, file, len(s.c.logs)); err == nil && n.Tokens != nil {
 			_, err := archive.Decompress(name, *n.Tokens)
 			require.Error(t, err, "the tokens are encrypted")
+			_, err = archive.Decompress(name, *n.Settings)
+			require.Error(t, err, "the settings are encrypted")
 		}
 	}
 }

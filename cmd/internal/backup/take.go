@@ -77,7 +77,7 @@ func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions
 		err = r.checkRestores(at)
 	}
 	if err == nil {
-		err = r.addSettings(ctx, w.manifest)
+		err = r.addSettings(ctx, w.manifest, at)
 	}
 	if err == nil {
 		w.manifest.Folder, w.manifest.Source = o.cutBackup.folderID(), at.GetStandby().GetSourceUnixMillis()
@@ -109,11 +109,11 @@ func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions
 // state of all keys. The restore of a prefix must not cost the other keys their backups.
 func (r *backupRun) checkRestores(at *kringv1.BackupPositions) error {
 	switch closed := string(at.GetRestoring()); {
-	case restoring.Has(closed, "") && r.cutBackup == nil:
+	case !restoring.Find(closed, "").Open && r.cutBackup == nil:
 		return errors.New("the restore of this cluster is not finished, so keys are missing: complete it, or run " +
 			"'kring restore --abandon'")
 	case closed != "":
-		r.Notify("warning: a restore is not finished, so this backup has only a part of its range")
+		r.Notify("warning: a restore is not finished, so this backup cannot restore its range")
 	}
 	return nil
 }

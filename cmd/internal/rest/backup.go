@@ -16,14 +16,10 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/backoff"
-	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/progress"
 	"github.com/kringdb/kring/internal/wire"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
-
-// errOlderGateway means that the gateway does not know a call of backups.
-var errOlderGateway = errors.New("the gateway lacks this part of backups: upgrade the cluster")
 
 // BackupClient has the calls of backups and restores. Each may be repeated, so it retries, with one gateway after the other.
 type BackupClient struct {
@@ -94,32 +90,7 @@ func (b *BackupClient) RaiseVersions(ctx context.Context, req *kringv1.RaiseVers
 
 // HasKeys reports whether a key of a user begins with prefix. The gateways' own keys do not count.
 func (b *BackupClient) HasKeys(ctx context.Context, prefix []byte) (bool, error) {
-	if occupied, err := b.HasKeysAfterFence(ctx, prefix, 0); !errors.Is(err, errOlderGateway) {
-		return occupied, err
-	}
-	first, err := b.firstKey(ctx, prefix, "") // beside a gateway of 0.13.0, no range is closed
-	if err == nil && first >= ownkeys.RangeStart && first < ownkeys.RangeEnd {
-		first, err = b.firstKey(ctx, prefix, ownkeys.RangeEnd)
-	}
-	return first != "", err
-}
-
-// firstKey returns the first key with prefix from start on, or "".
-func (b *BackupClient) firstKey(ctx context.Context, prefix []byte, start string) (string, error) {
-	query := url.Values{"limit": {"1"}}
-	if len(prefix) > 0 {
-		query.Set("prefix_base64", Base64(prefix))
-	}
-	if start != "" {
-		query.Set("start", start)
-	}
-	var keys api.Keys
-	err := b.retry(ctx, func(ctx context.Context, c *Client) error { return c.JSON(ctx, api.KeysPath, query, &keys) })
-	if err != nil || len(keys.Keys) == 0 {
-		return "", err
-	}
-	key, _, err := DecodeKeyValue(&keys.Keys[0])
-	return string(key), err
+	return b.HasKeysAfterFence(ctx, prefix, 0)
 }
 
 // NodeStartIDs identifies the processes of the nodes that are up. It returns nothing if no coordinator answers.
@@ -247,8 +218,6 @@ func (b *BackupClient) retry(ctx context.Context, attempt func(context.Context, 
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case p != nil && p.Code == "no_route":
-			return errOlderGateway
 		case p != nil && p.Status == http.StatusUnauthorized && time.Now().Before(end) && b.renewToken(token):
 			continue
 		case p != nil && !p.Retryable && (p.Code != "" || p.Status < http.StatusInternalServerError):

@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/internal/wire"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
 )
 
 // ExportClient has the calls of backups that an export needs. They need only the right to read one prefix.
@@ -36,10 +37,8 @@ func (e *ExportClient) Positions(ctx context.Context, exact bool) (*kringv1.Back
 	if err := e.post(ctx, api.BackupPositionsPath, &kringv1.BackupPositionsRequest{Exact: exact}, resp); err != nil {
 		return nil, err
 	}
-	for closed := range restoring.Prefixes(string(resp.GetRestoring())) {
-		if strings.HasPrefix(closed, string(e.prefix)) || strings.HasPrefix(string(e.prefix), closed) {
-			return nil, errors.New(restoring.ErrClosed.Message)
-		}
+	if restoring.ClosesPrefix(ring.Fence{Restoring: string(resp.GetRestoring())}, string(e.prefix)) {
+		return nil, errors.New(restoring.ErrClosed.Message)
 	}
 	return resp, nil
 }
@@ -61,10 +60,7 @@ func (e *ExportClient) post(ctx context.Context, path string, req, resp proto.Me
 	if err != nil {
 		return err
 	}
-	header := http.Header{"Content-Type": {api.ProtobufType}}
-	if len(e.prefix) > 0 {
-		header.Set(api.ExportPrefixHeader, Base64(e.prefix))
-	}
+	header := http.Header{"Content-Type": {api.ProtobufType}, api.ExportPrefixHeader: {Base64(e.prefix)}}
 	var answer []byte
 	err = e.backups.retry(ctx, func(ctx context.Context, c *Client) error {
 		r, err := c.Do(ctx, Request{Method: http.MethodPost, Path: path, Body: body, Header: header})
@@ -78,6 +74,9 @@ func (e *ExportClient) post(ctx context.Context, path string, req, resp proto.Me
 		answer, err = io.ReadAll(io.LimitReader(r.Body, maxResponseBytes))
 		return err
 	})
+	if p, ok := errors.AsType[*Problem](err); ok && len(e.prefix) > 0 && strings.Contains(p.Detail, "--read ''") {
+		return errors.New("the gateway is too old to export with a token for a prefix: upgrade the gateways")
+	}
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,8 @@ func TestExportDoesNotWaitForAClosedRange(t *testing.T) {
 }
 
 func TestExportRefusesAMomentWithAPartOfARestore(t *testing.T) {
-	cut, err := (&kringv1.BackupPositions{Restoring: []byte(restoring.Set("", "old/users/", true))}).MarshalVT()
+	closed := restoring.Set("", restoring.Range{Prefix: "old/users/"})
+	cut, err := (&kringv1.BackupPositions{Restoring: []byte(closed)}).MarshalVT()
 	require.NoError(t, err)
 	gateway := serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", api.ProtobufType)
@@ -51,5 +52,14 @@ func TestExportRefusesAMomentWithAPartOfARestore(t *testing.T) {
 		} else {
 			require.NoError(t, err, prefix)
 		}
+	}
+}
+
+func TestExportOfAPrefixNeverAdvisesATokenForAllKeys(t *testing.T) {
+	const refusal = `{"code":"forbidden","detail":"the token shop may not read all keys: create one with --read ''"}`
+	gateway := clientOf(t, serve(t, answering(403, refusal)))
+	for prefix, advice := range map[string]string{"shop/": "upgrade the gateways", "": "--read ''"} {
+		_, err := gateway.ExportClient(time.Minute, []byte(prefix)).Positions(t.Context(), false)
+		require.ErrorContains(t, err, advice)
 	}
 }

@@ -64,6 +64,9 @@ func (a *applier) applySegments(ctx context.Context) (problem, _ error) {
 		from.GapTimeout = targetReplicationTimeout
 	}
 	end, err := a.source.Follow(ctx, from, func(s *readback.Step) error { return a.applyStep(ctx, s) })
+	if err == nil {
+		err = a.mirrorClosedRanges(ctx) // also after a load, and after a process that was killed before it
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -94,15 +97,19 @@ func (a *applier) applyStep(ctx context.Context, s *readback.Step) error {
 		return err
 	}
 	a.earlyDeletes = earlyDeletes{}
-	return a.commitWrites(ctx, func(p *progress) {
+	err := a.commitWrites(ctx, func(p *progress) {
 		p.Applied, p.Applying, p.MomentUnixMillis, p.SourceReadOnly, p.TokensStale = s.TargetCut, nil, s.Moment.UnixMilli(), s.ReadOnly, s.TokensStale
 	})
+	if err != nil {
+		return err
+	}
+	return a.mirrorClosedRanges(ctx)
 }
 
-// applyRecords writes the tokens and some records of a step. It first records how far the step reaches, so that a
+// applyRecords takes over the settings, and writes some records of a step. It first records how far the step reaches, so that a
 // later process knows which keys may have changed.
 func (a *applier) applyRecords(ctx context.Context, s *readback.Step, records []*record) error {
-	if records = slices.DeleteFunc(records, isExcludedKey); len(records) == 0 && s.Tokens == nil {
+	if records = slices.DeleteFunc(records, isExcludedKey); len(records) == 0 && s.Settings == nil {
 		return nil
 	}
 	if len(records) > 0 {
@@ -111,7 +118,7 @@ func (a *applier) applyRecords(ctx context.Context, s *readback.Step, records []
 	if err := a.saveProgress(ctx, func(p *progress) { p.Applying = s.TargetCut }); err != nil {
 		return err
 	}
-	if err := a.copyTokens(ctx, s.Tokens); err != nil {
+	if err := a.adoptSettings(ctx, s.Settings); err != nil {
 		return err
 	}
 	moment := a.cloneProgress().GetMomentUnixMillis()
@@ -125,16 +132,6 @@ func (a *applier) applyRecords(ctx context.Context, s *readback.Step, records []
 // them again. The source may have the record of a standby too.
 func isExcludedKey(r *record) bool {
 	return bytes.HasPrefix(r.GetKey(), []byte(ownkeys.MessagesPrefix)) || bytes.HasPrefix(r.GetKey(), []byte(ownkeys.StandbyPrefix))
-}
-
-// copyTokens replaces the tokens that came from the source. list may be nil.
-func (a *applier) copyTokens(ctx context.Context, list *kringv1.AccessList) error {
-	if list == nil {
-		return nil
-	}
-	err := a.sendTokens(ctx, list)
-	a.verified.tokensMillis = max(a.verified.tokensMillis, a.lastFenceState().GetTokensUnixMillis())
-	return err
 }
 
 // stampAll stamps every partition, and commits a change of the progress.

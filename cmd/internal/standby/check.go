@@ -33,6 +33,7 @@ type verifiedState struct {
 	minLoadMoment   int64                 // see reconciledProgress
 	tokensMillis    int64                 // see StandbyRecord
 	loadedBackup    readback.LoadedBackup // see StandbyRecord
+	source          sourceSettings        // see StandbyRecord
 	committedRounds []uint64              // see StandbyRecord.stamps
 	stampRounds     [][]uint64            // the rounds of the stamps that each partition may have
 }
@@ -45,6 +46,9 @@ func (a *applier) verifyStoredState(ctx context.Context) error {
 	a.verified.checkedAt = time.Time{}
 	e, s, err := a.readStoredState(ctx)
 	if err != nil {
+		return err
+	}
+	if a.verified.source, err = sourceSettingsOf(e.record); err != nil {
 		return err
 	}
 	noted := a.cloneProgress()
@@ -67,7 +71,7 @@ func (a *applier) verifyStoredState(ctx context.Context) error {
 	}
 	a.verified = &verifiedState{
 		checkedAt: time.Now(), recoveries: s.GetRecoveries(), minLoadMoment: v.minLoadMoment,
-		stampRounds: e.stampRounds, committedRounds: make([]uint64, a.partitions),
+		stampRounds: e.stampRounds, committedRounds: make([]uint64, a.partitions), source: a.verified.source,
 		tokensMillis: min(e.record.GetTokensUnixMillis(), s.GetTokensUnixMillis()),
 	}
 	if millis := e.record.GetLoadedUnixMillis(); millis != 0 {
@@ -151,10 +155,14 @@ func (a *applier) commitWrites(ctx context.Context, change func(*progress)) erro
 // writeRecord gives p the next round, and writes it.
 func (a *applier) writeRecord(ctx context.Context, p *progress, promoted bool) error {
 	p.Round++
-	value, err := proto.Marshal(&kringv1.StandbyRecord{
+	r := &kringv1.StandbyRecord{
 		Progress: p, Stamps: a.verified.committedRounds, TokensUnixMillis: a.verified.tokensMillis, Promoted: promoted, ClusterId: a.clusterID,
 		LoadedUnixMillis: max(a.verified.loadedBackup.Moment.UnixMilli(), 0), SourceFloors: a.verified.loadedBackup.SeqFloorSum,
-	})
+	}
+	if err := a.verified.source.addTo(r); err != nil {
+		return err
+	}
+	value, err := proto.Marshal(r)
 	if err != nil {
 		return fmt.Errorf("the record of the standby: %w", err)
 	}

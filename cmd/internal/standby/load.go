@@ -2,6 +2,7 @@ package standby
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +51,7 @@ func (a *applier) loadBackup(ctx context.Context, cause error) error {
 	}
 	l := a.activeLoad
 	a.Notify(fmt.Sprintf("loading the backup of %s, after %d of %d partitions", archive.FormatMoment(l.BackupMoment), a.cloneProgress().GetLoad().GetDone(), l.Partitions))
-	err := a.copyTokens(ctx, l.Tokens)
+	err := a.adoptSettings(ctx, cmp.Or(l.Settings, new(archive.SavedSettings)))
 	if err == nil {
 		err = a.writeBackup(ctx)
 	}
@@ -68,7 +69,7 @@ func (a *applier) loadBackup(ctx context.Context, cause error) error {
 	if err != nil {
 		return err
 	}
-	if l.Tokens == nil {
+	if !l.Settings.HasTokens() {
 		a.Notify("warning: the backup has no tokens. To copy them, give the continuous backup the token of an administrator")
 	}
 	a.Notify("the standby has loaded the backup, and now applies the changes of every second")

@@ -5,14 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
-	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/role/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -49,6 +50,8 @@ type PromoteResult struct {
 	Clashing       []string `json:"tokens_not_copied,omitempty"`
 	// TokensStale says that nothing proves that Tokens are those of Moment.
 	TokensStale bool `json:"tokens_stale,omitempty"`
+	// Closed has the prefixes whose restores were not finished at the source, and that stay closed to clients.
+	Closed []string `json:"closed,omitempty"`
 }
 
 // Promote makes a standby a normal cluster, with the newest keys in the target, or fails. It may be repeated.
@@ -73,7 +76,7 @@ func Promote(ctx context.Context, c Cluster, source Source, o PromoteOptions) (*
 }
 
 func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Source, o PromoteOptions) (*kringv1.FenceState, error) {
-	var defaultTTLs []api.DefaultTTL
+	var newest *archive.SavedSettings
 	if !o.Abandon { // a wrong argument must not stop the applier
 		base, err := source.Base(ctx, time.Time{}, time.Time{})
 		switch {
@@ -85,11 +88,12 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 		if err != nil {
 			return nil, err
 		}
-		if err := source.CheckNoNewerBackup(ctx); err != nil {
+		later, err := source.CheckNoNewerBackup(ctx)
+		if err != nil {
 			return nil, fmt.Errorf("%w\nTo get those keys, start the continuous backup at the source again, or "+
 				"restore TARGET into a new cluster. --abandon promotes this cluster with the keys that it has", err)
 		}
-		defaultTTLs = base.DefaultTTLs
+		newest = cmp.Or(later, base.Settings)
 	}
 	lease, err := takeWriteLease(ctx, c, s, ring.FencePromoting)
 	for try := 1; errors.Is(err, errFenceTakenOver) && try < maxPromotionAttempts; try++ { // the applier has changed the fence just then
@@ -100,9 +104,10 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 	if err != nil {
 		return nil, err
 	}
-	err = newApplier(lease, source, o.Options).finishPromotion(ctx, o)
+	a := newApplier(lease, source, o.Options)
+	err = a.finishPromotion(ctx, o, newest)
 	if err == nil {
-		err = addDefaultTTLs(ctx, defaultTTLs, o)
+		err = a.addDefaultTTLs(ctx, o.Control)
 	}
 	if err == nil {
 		_, err = lease.ensureFence(ctx)
@@ -120,36 +125,16 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 	return nil, err
 }
 
-// addDefaultTTLs gives the cluster the rules of its source before clients write, so that their keys expire as before.
-// As with tokens, the cluster's own rule for a prefix wins.
-func addDefaultTTLs(ctx context.Context, rules []api.DefaultTTL, o PromoteOptions) error {
-	if len(rules) == 0 {
-		return nil
-	}
-	own, err := o.Control.DefaultTTLs(ctx)
-	if err != nil {
-		return err
-	}
-	for _, rule := range archive.WithoutPrefixesOf(rules, own) {
-		if err := o.Control.SetDefaultTTL(ctx, rule); err != nil {
-			return fmt.Errorf("the default TTL of %s: %w", archive.QuotePrefix(rule), err)
-		}
-		o.Notify(fmt.Sprintf("copied from the source's last backup: the default TTL %s for %s",
-			rule.TTL, archive.QuotePrefix(rule)))
-	}
-	return nil
-}
-
 // finishPromotion applies the remaining cuts, and records the promotion in the keys. No applier changes them after
-// that.
-func (a *applier) finishPromotion(parent context.Context, o PromoteOptions) (err error) {
+// that. newest is the argument of adoptFinalSettings.
+func (a *applier) finishPromotion(parent context.Context, o PromoteOptions, newest *archive.SavedSettings) (err error) {
 	ctx, stop := a.keepReporting(parent)
 	defer stop()
 	defer a.endLoad()
 	if o.Abandon {
 		err = a.verifyStoredState(ctx)
-	} else {
-		err = a.finalCatchUp(ctx, o.Lossless)
+	} else if err = a.finalCatchUp(ctx, o.Lossless); err == nil {
+		err = a.adoptFinalSettings(ctx, newest)
 	}
 	decided := errors.Is(err, errPromotionRecorded) // the record contains the promotion, so only the fence is missing
 	if err != nil && !decided {
@@ -230,6 +215,7 @@ func newPromoteResult(s *kringv1.FenceState, earlier bool) *PromoteResult {
 	result := &PromoteResult{
 		Source: p.GetSource(), Problem: p.GetProblem(), Earlier: earlier, HasTokens: n.GetHasTokens(), Tokens: n.GetTokens(), Clashing: n.GetClashingTokens(),
 		Exact: role.IsAtConsistentCut(n), TokensStale: n.GetHasTokens() && mayLackTokens,
+		Closed: slices.Collect(restoring.Prefixes(fenceOf(s).Restoring)),
 	}
 	if p.GetApplied() != nil {
 		result.Moment, result.SourceReadOnly = time.UnixMilli(p.GetMomentUnixMillis()).UTC(), result.Exact && p.GetSourceReadOnly()

@@ -1,7 +1,6 @@
 package standby
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -11,12 +10,15 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/clusterlevel"
+	"github.com/kringdb/kring/internal/role/restoring"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
 func (p *pair) takePlainBackup() {
 	c := &process{site: p.source}
-	_, err := backup.Take(p.t.Context(), c, reached{p.target, c}, backup.TakeOptions{RunOptions: c.common("backup")})
+	o := backup.TakeOptions{RunOptions: c.common("backup"), Control: control{p: c}}
+	_, err := backup.Take(p.t.Context(), c, reached{p.target, c}, o)
 	require.NoError(p.t, err)
 }
 
@@ -79,30 +81,91 @@ func TestPromotionAddsTheDefaultTTLsOfTheSource(t *testing.T) {
 	})
 }
 
-func TestStandbyIsClosedToClientsUntilItsFirstLoadIsComplete(t *testing.T) {
-	for _, level := range []uint32{clusterlevel.ClosedRanges - 1, ring.NewestLevel} {
-		t.Run(fmt.Sprint(level), func(t *testing.T) {
-			followingAt(t, level, func(t *testing.T, p *pair) {
-				late := p.newSite("late", 2, level)
-				closed := func() (loading bool) {
-					p.locked(func() { loading = late.state.Table.Settings.Fence.Loading })
-					return loading
+func TestPromotionHasTheLastSettingsOfTheSource(t *testing.T) {
+	removed, added := api.DefaultTTL{Prefix: "orders/", TTL: "3s"}, api.DefaultTTL{Prefix: "logins/", TTL: "1h0m0s"}
+	for _, shownBy := range []string{"segment", "segment, with --abandon", "plain backup"} {
+		t.Run(shownBy, func(t *testing.T) {
+			followingPair(t, func(t *testing.T, p *pair) {
+				p.locked(func() { p.source.defaultTTLs = []api.DefaultTTL{removed} })
+				p.source.setToken("leaked", token("leaked", "leaked"))
+				p.gap() // takes a backup
+				if shownBy == "plain backup" {
+					p.saving.kill()
 				}
-				incomplete := p.target.copy()
-				for name := range incomplete.files {
-					if strings.HasPrefix(name, "data-") {
-						delete(incomplete.files, name)
-					}
+				p.locked(func() { p.source.defaultTTLs = []api.DefaultTTL{added} })
+				p.source.setToken("leaked", nil)
+				pass(time.Minute)
+				if shownBy == "plain backup" {
+					p.takePlainBackup()
 				}
-				first := late.startApplier(incomplete)
-				settle()
-				require.Equal(t, level >= clusterlevel.ClosedRanges, closed())
-				first.kill()
-				late.startApplier(p.target)
-				settle()
-				require.False(t, closed())
-				require.Equal(t, p.source.has(), late.has())
+				result := p.mustPromote(PromoteOptions{Abandon: strings.HasSuffix(shownBy, "--abandon")})
+				require.Equal(t, []api.DefaultTTL{added}, p.standby.defaultTTLs)
+				require.NotContains(t, result.Tokens, "leaked")
 			})
 		})
 	}
+}
+
+// setRestore begins or ends a restore of the prefix 1.
+func (s *site) setRestore(unfinished bool) {
+	_, err := (&process{site: s}).UpdateNotes(s.t.Context(), &kringv1.NoteBackupRequest{
+		Restore: &kringv1.RestoreNote{ToPrefix: []byte("1")}, CloseRange: unfinished, Forget: !unfinished,
+	})
+	require.NoError(s.t, err)
+	s.write()
+	settle()
+}
+
+func (s *site) closes(key string) (closed bool) {
+	s.locked(func() { closed = restoring.ClosesKey(s.fence(), []byte(key)) })
+	return closed
+}
+
+func TestStandbyClosesTheRangesOfItsSource(t *testing.T) {
+	followingPair(t, func(t *testing.T, p *pair) {
+		for _, unfinished := range []bool{true, false, true} {
+			p.source.setRestore(unfinished)
+			require.Equal(t, unfinished, p.standby.closes("10"))
+			require.False(t, p.standby.closes("20"))
+			require.Equal(t, p.source.has(), p.standby.has())
+		}
+		p.gap()
+		late := p.newSite("late", 2, ring.NewestLevel)
+		late.startApplier(p.target)
+		settle()
+		require.True(t, late.closes("10"), "after a load")
+
+		require.Equal(t, []string{"1"}, p.mustPromote(PromoteOptions{}).Closed)
+		p.locked(func() { require.True(t, p.standby.state.Backups.GetRestores()[0].GetClosed()) })
+	})
+}
+
+func TestPromotionRefusesARangeThatItCannotClose(t *testing.T) {
+	followingAt(t, clusterlevel.RestoreOwners-1, func(t *testing.T, p *pair) {
+		p.source.setRestore(true)
+		_, err := p.standby.promote(p.target, PromoteOptions{})
+		require.ErrorContains(t, err, "only a part of its keys")
+		p.source.setRestore(false)
+		require.Empty(t, p.mustPromote(PromoteOptions{}).Closed)
+	})
+}
+
+func TestStandbyIsClosedToClientsUntilItsFirstLoadIsComplete(t *testing.T) {
+	followingPair(t, func(t *testing.T, p *pair) {
+		late := p.newSite("late", 2, ring.NewestLevel)
+		incomplete := p.target.copy()
+		for name := range incomplete.files {
+			if strings.HasPrefix(name, "data-") {
+				delete(incomplete.files, name)
+			}
+		}
+		first := late.startApplier(incomplete)
+		settle()
+		require.True(t, late.closes("any"))
+		first.kill()
+		late.startApplier(p.target)
+		settle()
+		require.False(t, late.closes("any"))
+		require.Equal(t, p.source.has(), late.has())
+	})
 }

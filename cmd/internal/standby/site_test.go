@@ -21,6 +21,7 @@ import (
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/role/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -328,6 +329,7 @@ func (p *process) Positions(ctx context.Context, exact bool) (*kringv1.BackupPos
 		for id := range p.logs {
 			at.Partitions = append(at.Partitions, p.position(id))
 		}
+		at.Restoring = []byte(restoring.ClosedIn(p.fence().Restoring))
 		switch f := p.fence(); {
 		case !exact:
 		case f.Standby():
@@ -430,7 +432,7 @@ type control struct {
 }
 
 func (c control) Settings(context.Context) (api.Settings, api.Limits, error) {
-	return api.Settings{}, api.Limits{}, nil
+	return api.Settings{Partitions: 1}, api.Limits{}, nil
 }
 
 func (c control) DefaultTTLs(context.Context) (rules []api.DefaultTTL, _ error) {

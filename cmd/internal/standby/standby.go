@@ -33,7 +33,7 @@ type Cluster interface {
 type Source interface {
 	Base(ctx context.Context, wanted, minMoment time.Time) (*readback.Base, error)
 	Follow(ctx context.Context, from readback.ReaderState, visit func(*readback.Step) error) (readback.FollowResult, error)
-	CheckNoNewerBackup(ctx context.Context) error
+	CheckNoNewerBackup(ctx context.Context) (*archive.SavedSettings, error)
 	CheckLosses(ctx context.Context, r readback.ReaderState) error
 }
 

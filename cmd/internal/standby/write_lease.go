@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -140,6 +141,25 @@ func (lease *writeLease) sendTokens(ctx context.Context, list *kringv1.AccessLis
 		return err
 	}
 	return lease.adoptFenceState(s)
+}
+
+// setClosedRanges replaces the fence by one that closes these ranges, if the cluster's level allows that.
+func (lease *writeLease) setClosedRanges(ctx context.Context, closed string) error {
+	lease.mu.Lock()
+	defer lease.mu.Unlock()
+	if fenceOf(lease.state).Restoring == closed || lease.state.GetLevel() < clusterlevel.RestoreOwners {
+		return nil
+	}
+	req := newFenceRequest(lease.state, lease.mode, lease.holder)
+	req.ReplacesRanges, req.Next.Restoring = true, []byte(closed)
+	s, err := changeFence(ctx, lease.cluster, req)
+	if err != nil {
+		return err
+	}
+	if err := lease.adoptFenceState(s); fenceOf(s).Restoring != closed {
+		return cmp.Or(err, errFenceChanged)
+	}
+	return nil
 }
 
 // keepReporting reports regularly until stop is called. The returned context ends with errFenceTakenOver if the write lease

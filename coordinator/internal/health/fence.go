@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
 )
@@ -18,7 +19,12 @@ const (
 // addFenceConcerns adds a warning for a read-only cluster. It adds a problem for closed ranges, and for a standby that
 // could not take over with recent keys.
 func (l *concernList) addFenceConcerns(in *Input) {
-	if in.State.Table.Settings.Fence.Restoring != "" {
+	switch f := in.State.Table.Settings.Fence; {
+	case restoring.ClosedIn(f.Restoring) == "":
+	case f.Standby():
+		l.add("", concern.New(concern.Restoring, "wait for it, or see 'kring status' at the source",
+			"a restore at the source has closed its keys to clients until it is complete"))
+	default:
 		l.add("", concern.New(concern.Restoring,
 			"wait for it; if it has stopped, repeat it, or run 'kring restore --abandon' to open the keys as they are",
 			"a restore has closed its keys to clients until it is complete"))

@@ -16,7 +16,7 @@ var errRawTree = kverr.New(kverr.BadRequest, "the backup has large Redis collect
 
 // RestoreKeys is client.Backups.RestoreKeys. A part of a tree must be the only record of its request.
 func (s Store) RestoreKeys(ctx context.Context, b client.Backups, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
-	ctx = restoring.WithPass(ctx)
+	ctx = restoring.WithPass(ctx, req.GetFence())
 	for _, r := range req.GetRecords() {
 		switch contentType := r.GetAttributes().GetContentType(); {
 		case req.GetDryRun():

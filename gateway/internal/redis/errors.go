@@ -8,6 +8,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -49,10 +50,12 @@ func isOutcomeUnknown(err error) bool {
 	return !isLimitError(err) && kverr.OutcomeOf(kverr.CodeOf(err)) == kverr.Unknown
 }
 
-// isTransient reports whether nothing was written, and the same command may succeed soon.
+// isTransient reports whether nothing was written, and the same command may succeed soon. A restore may keep a range
+// closed for hours.
 func isTransient(err error) bool {
 	code := kverr.CodeOf(err)
-	return err != nil && !isLimitError(err) && !isOutcomeUnknown(err) && kverr.Retryable(code) && code != kverr.DiskFull
+	return err != nil && !isLimitError(err) && !isOutcomeUnknown(err) && kverr.Retryable(code) &&
+		code != kverr.DiskFull && !errors.Is(err, restoring.ErrClosed)
 }
 
 // isFullOrReadOnly reports whether the cluster refuses to store more for a long time. The gateway then keeps its own keys in memory.

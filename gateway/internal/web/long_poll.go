@@ -2,12 +2,14 @@ package web
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -71,7 +73,7 @@ func (srv *Server) watchKey(ctx context.Context, key []byte, c *exchange.Conditi
 		cancel()
 		absent := kverr.CodeOf(err) == kverr.NotFound
 		switch {
-		case ctx.Err() != nil:
+		case ctx.Err() != nil, errors.Is(err, restoring.ErrClosed):
 			return nil
 		case err == nil && c.ForRead(v.Version) == http.StatusNotModified:
 			existed = true

@@ -1,16 +1,15 @@
-// Package restoring has the rules for the ranges of keys that are closed to clients while a restore, or the first load
-// of a standby, fills them. A client would otherwise take a key that has not arrived for absent, and its write would
-// keep the saved value out.
+// Package restoring has the rules for the keys that a restore, or the applier of a standby, fills.
 //
-// The fence in the partition map names the closed ranges, and nodes refuse the reads, writes and listings that touch
-// them. The gateways' own keys (package ownkeys) always stay open.
+// Such keys have one owner: the process that has changed the fence to claim them. Its writes carry the number of that
+// fence, and nodes refuse those of every earlier owner. An applier or a promotion owns all keys, and a restore a range.
+//
+// Unless it merges, the owner also closes its keys to clients. A client would otherwise take a key that has not arrived
+// for absent, and its write would keep the saved value out. Nodes refuse the reads, writes and listings that touch a
+// closed range. The gateways' own keys (package ownkeys) belong to no range.
 package restoring
 
 import (
 	"context"
-	"encoding/binary"
-	"iter"
-	"slices"
 	"strings"
 	"time"
 
@@ -23,56 +22,61 @@ import (
 var ErrClosed = kverr.Retry(kverr.Unavailable, time.Second,
 	"these keys are closed until their restore is complete: see 'kring status'")
 
-const (
-	// MaxBytes limits ring.Fence.Restoring, which every node keeps in a small file. The longest key fits.
-	MaxBytes    = 8 << 10
-	lengthBytes = 2
-)
+// ErrNotOwner is the answer to the write of a process that has lost its keys.
+var ErrNotOwner = kverr.New(kverr.ReadOnly, "the right of this process to write has ended, because another "+
+	"command has taken over its keys, or has made the cluster read-only: see 'kring status'")
 
-// Prefixes returns the prefixes in ring.Fence.Restoring. That list is a string, so that fences stay comparable: each
-// prefix follows its length. The iteration stops at damaged bytes.
-func Prefixes(list string) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		for rest := list; len(rest) >= lengthBytes; {
-			end := lengthBytes + int(rest[0])<<8 + int(rest[1])
-			if end > len(rest) || !yield(rest[lengthBytes:end]) {
-				return
-			}
-			rest = rest[end:]
+// IsOwner reports whether a process may still write under the number of the fence that it has set.
+func IsOwner(f ring.Fence, number uint64) bool {
+	if f.Closed() {
+		return f.Standby() && number == f.Number
+	}
+	for r := range Ranges(f.Restoring) {
+		if r.Owner == number {
+			return true
 		}
 	}
+	return false
 }
 
-// Has reports whether a list has exactly this prefix.
-func Has(list, prefix string) bool { return slices.Contains(slices.Collect(Prefixes(list)), prefix) }
-
-// Set returns a list that has the prefix if closed is set, and otherwise lacks it.
-func Set(list, prefix string, closed bool) string {
-	all := slices.DeleteFunc(slices.Collect(Prefixes(list)), func(p string) bool { return p == prefix })
-	if closed {
-		all = append(all, prefix)
+// HasOtherOwner reports whether a key lies in the range of a restore that has another number.
+func HasOtherOwner(f ring.Fence, key []byte, number uint64) bool {
+	for r := range Ranges(f.Restoring) {
+		if r.Owner != 0 && r.Owner != number && r.contains(key) {
+			return !f.Standby()
+		}
 	}
-	slices.Sort(all)
-	var b []byte
-	for _, p := range all {
-		b = append(binary.BigEndian.AppendUint16(b, uint16(len(p))), p...)
-	}
-	return string(b)
+	return false
 }
 
 // ClosesAny reports whether a fence closes any keys.
-func ClosesAny(f ring.Fence) bool { return f.Loading || f.Restoring != "" }
+func ClosesAny(f ring.Fence) bool {
+	for range Prefixes(f.Restoring) {
+		return true
+	}
+	return f.Loading
+}
 
 // ClosesAll reports whether a fence closes all keys of users.
-func ClosesAll(f ring.Fence) bool { return f.Loading || Has(f.Restoring, "") }
+func ClosesAll(f ring.Fence) bool { return f.Loading || !Find(f.Restoring, "").Open }
 
 // ClosesKey reports whether a fence closes a key.
 func ClosesKey(f ring.Fence, key []byte) bool {
-	if string(key) >= ownkeys.RangeStart && string(key) < ownkeys.RangeEnd {
+	for r := range Ranges(f.Restoring) {
+		if !r.Open && r.contains(key) {
+			return true
+		}
+	}
+	return f.Loading && Range{}.contains(key)
+}
+
+// ClosesPrefix reports whether a fence closes a key that begins with a prefix.
+func ClosesPrefix(f ring.Fence, prefix string) bool {
+	if prefix >= ownkeys.RangeStart && prefix < ownkeys.RangeEnd {
 		return false
 	}
 	for p := range Prefixes(f.Restoring) {
-		if len(key) >= len(p) && string(key[:len(p)]) == p {
+		if Overlap(p, prefix) {
 			return true
 		}
 	}
@@ -95,8 +99,14 @@ func ClosesRange(f ring.Fence, from, to string) bool {
 
 type passKey struct{}
 
-// WithPass returns a context whose requests are those of a restore, and pass closed ranges.
-func WithPass(ctx context.Context) context.Context { return context.WithValue(ctx, passKey{}, true) }
+// WithPass returns a context whose requests are those of a restore, and pass closed ranges. Its writes carry the number
+// under which the restore owns its range; 0: it owns none.
+func WithPass(ctx context.Context, number uint64) context.Context {
+	return context.WithValue(ctx, passKey{}, number)
+}
 
-// HasPass reports whether ctx derives from WithPass.
-func HasPass(ctx context.Context) bool { return ctx.Value(passKey{}) != nil }
+// PassOf returns the number that WithPass has got, and whether ctx derives from it.
+func PassOf(ctx context.Context) (number uint64, ok bool) {
+	number, ok = ctx.Value(passKey{}).(uint64)
+	return number, ok
+}

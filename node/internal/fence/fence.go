@@ -20,7 +20,8 @@ import (
 // Gate admits the writes of one node. The zero value knows no fence, and admits nothing. It is safe for concurrent use.
 type Gate struct {
 	current          atomic.Pointer[Permit]
-	highestPeerFence atomic.Uint64 // the highest number of a closed fence that a peer has named
+	highestPeerFence atomic.Uint64           // the highest number of a closed fence that a peer has named
+	pauses           atomic.Pointer[[]pause] // replaced under mu
 
 	mu              sync.Mutex
 	drainingPermits []*Permit // earlier permits that may still have writes
@@ -69,8 +70,9 @@ func (g *Gate) CurrentFence() ring.Fence {
 	return ring.Fence{}
 }
 
-// refusesWrites reports whether a fence refuses the writes of clients to some or all keys.
-func refusesWrites(f ring.Fence) bool { return f.Closed() || restoring.ClosesAny(f) }
+// refusesWrites reports whether a fence refuses writes that an earlier one may have admitted: those of clients, or
+// those of a range's earlier owner.
+func refusesWrites(f ring.Fence) bool { return f.Closed() || f.Restoring != "" }
 
 func isDrained(p *Permit) bool { return p.writesInFlight.Load() == 0 }
 
@@ -117,8 +119,8 @@ func (g *Gate) AdmitWrite(number uint64) (*Permit, *kverr.Error) {
 			return nil, errFenceUnknown
 		case number == 0 && p.fence.Closed():
 			return nil, kverr.New(kverr.ReadOnly, p.fence.Reason())
-		case number != 0 && (number != p.fence.Number || !p.fence.Standby()):
-			return nil, kverr.New(kverr.ReadOnly, "the right of this process to write into the standby has ended")
+		case number != 0 && !restoring.IsOwner(p.fence, number):
+			return nil, restoring.ErrNotOwner
 		}
 		p.writesInFlight.Add(1)
 		if g.current.Load() == p { // so a later Set sees this write

@@ -9,15 +9,29 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// Closes reports whether a request touches a key that is closed for a restore. For a write, the caller must first hold
-// a Permit, so that AwaitFence waits for the writes that have passed an earlier fence.
-func (g *Gate) Closes(req *kringv1.Request) bool {
-	p := g.current.Load()
-	if p == nil || !restoring.ClosesAny(p.fence) || req.Restore || req.Fence != 0 {
-		return false
+// CheckRanges refuses a client's request for a closed key, a restore's write to the keys of another one, and a write to
+// a paused prefix. A write passes its Permit, so that AwaitFence waits for it if it has passed an earlier fence.
+func (g *Gate) CheckRanges(req *kringv1.Request, write *Permit) *kverr.Error {
+	if write != nil && g.isPaused(req) {
+		return errPaused
 	}
-	closesPart := func(part *kringv1.Request_Part) bool { return restoring.ClosesKey(p.fence, part.Key) }
-	return restoring.ClosesKey(p.fence, req.Key) || slices.ContainsFunc(req.Parts, closesPart)
+	p := g.current.Load()
+	if p == nil || p.fence.Restoring == "" && !p.fence.Loading {
+		return nil
+	}
+	switch isClient := !req.Restore && req.Fence == 0; {
+	case isClient && touches(req, func(key []byte) bool { return restoring.ClosesKey(p.fence, key) }):
+		return restoring.ErrClosed
+	case isClient || write == nil:
+	case touches(req, func(key []byte) bool { return restoring.HasOtherOwner(p.fence, key, req.Fence) }):
+		return restoring.ErrNotOwner
+	}
+	return nil
+}
+
+// touches reports whether a request has a key that passes a test.
+func touches(req *kringv1.Request, test func(key []byte) bool) bool {
+	return test(req.Key) || slices.ContainsFunc(req.Parts, func(p *kringv1.Request_Part) bool { return test(p.Key) })
 }
 
 // GuardListings returns a server that refuses the listings which overlap a closed range, and passes on all other calls.

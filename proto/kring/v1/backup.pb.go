@@ -76,7 +76,10 @@ type HoldWritesRequest struct {
 	Millis uint32                 `protobuf:"varint,2,opt,name=millis,proto3" json:"millis,omitempty"` // the hold ends after this time, at most 1,000
 	// Hold only the decisions of transactions over several partitions, and answer when all earlier ones are complete. A
 	// second call with the same hold then holds the writes.
-	Decisions     bool `protobuf:"varint,3,opt,name=decisions,proto3" json:"decisions,omitempty"`
+	Decisions bool `protobuf:"varint,3,opt,name=decisions,proto3" json:"decisions,omitempty"`
+	// Hold nothing, but make clients repeat their writes to keys with this prefix. A call with the same hold and no millis
+	// ends that. From cluster level 17 on.
+	Prefix        []byte `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -130,6 +133,13 @@ func (x *HoldWritesRequest) GetDecisions() bool {
 		return x.Decisions
 	}
 	return false
+}
+
+func (x *HoldWritesRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
 }
 
 type HoldWritesResponse struct {
@@ -225,6 +235,7 @@ type BackupPositionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Exact         bool                   `protobuf:"varint,1,opt,name=exact,proto3" json:"exact,omitempty"`   // all positions are of one moment
 	Stream        bool                   `protobuf:"varint,2,opt,name=stream,proto3" json:"stream,omitempty"` // the caller asks every second, so nodes keep no additional log for it
+	Prefix        []byte                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`  // unless exact: the partitions that can have no key with this prefix need not serve, and have seq 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -273,6 +284,13 @@ func (x *BackupPositionsRequest) GetStream() bool {
 	return false
 }
 
+func (x *BackupPositionsRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
 type BackupPositions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -282,7 +300,9 @@ type BackupPositions struct {
 	ReadOnlyFence uint64                 `protobuf:"varint,5,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // from a gateway: the number of the fence, if the cluster was read-only before the call; 0: it was not
 	Standby       *StandbyCut            `protobuf:"bytes,6,opt,name=standby,proto3" json:"standby,omitempty"`                                     // from a gateway, for exact positions; absent: the cluster is no standby
 	Disks         []*DiskHistory         `protobuf:"bytes,7,rep,name=disks,proto3" json:"disks,omitempty"`                                         // of the nodes that have answered
-	Restoring     []byte                 `protobuf:"bytes,16,opt,name=restoring,proto3" json:"restoring,omitempty"`                                // from a gateway, for exact positions: Fence.restoring
+	Restoring     []byte                 `protobuf:"bytes,16,opt,name=restoring,proto3" json:"restoring,omitempty"`                                // the ranges that were closed to clients, as in Fence.restoring, without owners
+	DefaultTtls   []*DefaultTTL          `protobuf:"bytes,17,rep,name=default_ttls,json=defaultTtls,proto3" json:"default_ttls,omitempty"`
+	Revision      *uint64                `protobuf:"varint,18,opt,name=revision,proto3,oneof" json:"revision,omitempty"` // of default_ttls, as in Settings; absent: the release does not report them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -373,6 +393,20 @@ func (x *BackupPositions) GetRestoring() []byte {
 	return nil
 }
 
+func (x *BackupPositions) GetDefaultTtls() []*DefaultTTL {
+	if x != nil {
+		return x.DefaultTtls
+	}
+	return nil
+}
+
+func (x *BackupPositions) GetRevision() uint64 {
+	if x != nil && x.Revision != nil {
+		return *x.Revision
+	}
+	return 0
+}
+
 // StandbyCut says which state the keys of a standby had at exact positions.
 type StandbyCut struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -427,13 +461,15 @@ func (x *StandbyCut) GetTokensStale() bool {
 }
 
 type BackupPosition struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Seq           uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"` // committed; no later entry is visible
-	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	SeqFloor      uint64                 `protobuf:"varint,4,opt,name=seq_floor,json=seqFloor,proto3" json:"seq_floor,omitempty"`
-	Joiners       bool                   `protobuf:"varint,5,opt,name=joiners,proto3" json:"joiners,omitempty"` // some copies are catching up
-	Run           uint64                 `protobuf:"fixed64,6,opt,name=run,proto3" json:"run,omitempty"`        // random ID of the primary's process; 0: its release has no marks
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Seq       uint64                 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"` // committed; no later entry is visible
+	Epoch     uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	SeqFloor  uint64                 `protobuf:"varint,4,opt,name=seq_floor,json=seqFloor,proto3" json:"seq_floor,omitempty"`
+	Joiners   bool                   `protobuf:"varint,5,opt,name=joiners,proto3" json:"joiners,omitempty"` // some copies are catching up
+	Run       uint64                 `protobuf:"fixed64,6,opt,name=run,proto3" json:"run,omitempty"`        // random ID of the primary's process; 0: its release has no marks
+	// The first entry up to seq that decides a transaction which other partitions may lack; 0: none. From cluster level 17 on.
+	Unsettled     uint64 `protobuf:"varint,7,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -506,6 +542,13 @@ func (x *BackupPosition) GetJoiners() bool {
 func (x *BackupPosition) GetRun() uint64 {
 	if x != nil {
 		return x.Run
+	}
+	return 0
+}
+
+func (x *BackupPosition) GetUnsettled() uint64 {
+	if x != nil {
+		return x.Unsettled
 	}
 	return 0
 }
@@ -1287,6 +1330,7 @@ type RestoreKeysRequest struct {
 	Records       []*BackupRecord        `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`              // values of different keys, in any order
 	Overwrite     bool                   `protobuf:"varint,3,opt,name=overwrite,proto3" json:"overwrite,omitempty"`         // replace keys that exist
 	DryRun        bool                   `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // only count
+	Fence         uint64                 `protobuf:"varint,5,opt,name=fence,proto3" json:"fence,omitempty"`                 // RestoreNote.fence of the run; 0: the keys must have no owner
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1347,6 +1391,13 @@ func (x *RestoreKeysRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
+}
+
+func (x *RestoreKeysRequest) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
 }
 
 type RestoreKeysResponse struct {
@@ -1411,6 +1462,7 @@ type BackupNotes struct {
 	Losses           []*LossNote            `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`
 	Fence            uint64                 `protobuf:"varint,7,opt,name=fence,proto3" json:"fence,omitempty"`                                        // only in the answer of NoteBackup: the number of the fence after the request
 	UsedTargets      []uint64               `protobuf:"fixed64,8,rep,packed,name=used_targets,json=usedTargets,proto3" json:"used_targets,omitempty"` // the newest values of NoteBackupRequest.target_hash, oldest first
+	Level            uint32                 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`                                        // only in the answer of NoteBackup: the cluster level; 0: at most 16
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1499,6 +1551,13 @@ func (x *BackupNotes) GetUsedTargets() []uint64 {
 		return x.UsedTargets
 	}
 	return nil
+}
+
+func (x *BackupNotes) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
 }
 
 // StreamNote is the progress of the stream into one target.
@@ -1633,8 +1692,12 @@ type RestoreNote struct {
 	NotedUnixMillis  int64                  `protobuf:"varint,6,opt,name=noted_unix_millis,json=notedUnixMillis,proto3" json:"noted_unix_millis,omitempty"`    // set by the coordinators
 	Inherited        bool                   `protobuf:"varint,7,opt,name=inherited,proto3" json:"inherited,omitempty"`                                         // the coordinators have it from their backup, so the restore may have ended
 	Closed           bool                   `protobuf:"varint,8,opt,name=closed,proto3" json:"closed,omitempty"`                                               // set by the coordinators: the range is closed to clients; from cluster level 16 on
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// From cluster level 17 on.
+	Holder        uint64 `protobuf:"fixed64,9,opt,name=holder,proto3" json:"holder,omitempty"`       // random ID of the run that has claimed the range
+	Fence         uint64 `protobuf:"varint,10,opt,name=fence,proto3" json:"fence,omitempty"`         // the number of the fence that this claim has set; only a request with it changes the note; 0: no owner
+	Unwritten     bool   `protobuf:"varint,11,opt,name=unwritten,proto3" json:"unwritten,omitempty"` // set by the coordinators: the range has seen only claims; an owner reports before its first write
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreNote) Reset() {
@@ -1723,6 +1786,27 @@ func (x *RestoreNote) GetClosed() bool {
 	return false
 }
 
+func (x *RestoreNote) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
+}
+
+func (x *RestoreNote) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+func (x *RestoreNote) GetUnwritten() bool {
+	if x != nil {
+		return x.Unwritten
+	}
+	return false
+}
+
 type NoteBackupRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	BackupUnixMillis int64                  `protobuf:"varint,1,opt,name=backup_unix_millis,json=backupUnixMillis,proto3" json:"backup_unix_millis,omitempty"` // a backup of this moment is complete
@@ -1736,8 +1820,11 @@ type NoteBackupRequest struct {
 	ReadOnlyFence uint64        `protobuf:"varint,7,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // as in StreamNote
 	NewestLevel   uint32        `protobuf:"varint,8,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`         // that the stream supports; 0: at most 10
 	Losses        *LossReport   `protobuf:"bytes,9,opt,name=losses,proto3" json:"losses,omitempty"`                                       // ignored below cluster level 12
-	CloseRange    bool          `protobuf:"varint,10,opt,name=close_range,json=closeRange,proto3" json:"close_range,omitempty"`           // close the range of restore to clients until its note is removed; ignored below cluster level 16
-	TargetHash    uint64        `protobuf:"fixed64,11,opt,name=target_hash,json=targetHash,proto3" json:"target_hash,omitempty"`          // of the location that has the backup of backup_unix_millis; ignored below cluster level 16
+	CloseRange    bool          `protobuf:"varint,10,opt,name=close_range,json=closeRange,proto3" json:"close_range,omitempty"`           // close the range of restore to clients until its note is removed
+	TargetHash    uint64        `protobuf:"fixed64,11,opt,name=target_hash,json=targetHash,proto3" json:"target_hash,omitempty"`          // of the location that has the backup of backup_unix_millis
+	// Ignored below cluster level 17.
+	Claim         *uint64  `protobuf:"varint,12,opt,name=claim,proto3,oneof" json:"claim,omitempty"`                      // if the fence has this number, replace it by one in which restore owns its range
+	KeepClosed    [][]byte `protobuf:"bytes,13,rep,name=keep_closed,json=keepClosed,proto3" json:"keep_closed,omitempty"` // with forget: these prefixes within the range stay closed, without an owner
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1847,6 +1934,20 @@ func (x *NoteBackupRequest) GetTargetHash() uint64 {
 		return x.TargetHash
 	}
 	return 0
+}
+
+func (x *NoteBackupRequest) GetClaim() uint64 {
+	if x != nil && x.Claim != nil {
+		return *x.Claim
+	}
+	return 0
+}
+
+func (x *NoteBackupRequest) GetKeepClosed() [][]byte {
+	if x != nil {
+		return x.KeepClosed
+	}
+	return nil
 }
 
 // RaiseVersionsRequest skips a partition that has another epoch, or joiners.
@@ -2308,18 +2409,20 @@ var File_kring_v1_backup_proto protoreflect.FileDescriptor
 
 const file_kring_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x15kring/v1/backup.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\"]\n" +
+	"\x15kring/v1/backup.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"u\n" +
 	"\x11HoldWritesRequest\x12\x12\n" +
 	"\x04hold\x18\x01 \x01(\x06R\x04hold\x12\x16\n" +
 	"\x06millis\x18\x02 \x01(\rR\x06millis\x12\x1c\n" +
-	"\tdecisions\x18\x03 \x01(\bR\tdecisions\"\x14\n" +
+	"\tdecisions\x18\x03 \x01(\bR\tdecisions\x12\x16\n" +
+	"\x06prefix\x18\x04 \x01(\fR\x06prefix\"\x14\n" +
 	"\x12HoldWritesResponse\"A\n" +
 	"\x13GetPositionsRequest\x12\x12\n" +
 	"\x04hold\x18\x01 \x01(\x06R\x04hold\x12\x16\n" +
-	"\x06stream\x18\x02 \x01(\bR\x06stream\"F\n" +
+	"\x06stream\x18\x02 \x01(\bR\x06stream\"^\n" +
 	"\x16BackupPositionsRequest\x12\x14\n" +
 	"\x05exact\x18\x01 \x01(\bR\x05exact\x12\x16\n" +
-	"\x06stream\x18\x02 \x01(\bR\x06stream\"\xcf\x02\n" +
+	"\x06stream\x18\x02 \x01(\bR\x06stream\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\fR\x06prefix\"\xb6\x03\n" +
 	"\x0fBackupPositions\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1f\n" +
@@ -2333,18 +2436,22 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\x0fread_only_fence\x18\x05 \x01(\x04R\rreadOnlyFence\x12.\n" +
 	"\astandby\x18\x06 \x01(\v2\x14.kring.v1.StandbyCutR\astandby\x12+\n" +
 	"\x05disks\x18\a \x03(\v2\x15.kring.v1.DiskHistoryR\x05disks\x12\x1c\n" +
-	"\trestoring\x18\x10 \x01(\fR\trestoring\"]\n" +
+	"\trestoring\x18\x10 \x01(\fR\trestoring\x127\n" +
+	"\fdefault_ttls\x18\x11 \x03(\v2\x14.kring.v1.DefaultTTLR\vdefaultTtls\x12\x1f\n" +
+	"\brevision\x18\x12 \x01(\x04H\x00R\brevision\x88\x01\x01B\v\n" +
+	"\t_revision\"]\n" +
 	"\n" +
 	"StandbyCut\x12,\n" +
 	"\x12source_unix_millis\x18\x01 \x01(\x03R\x10sourceUnixMillis\x12!\n" +
-	"\ftokens_stale\x18\x02 \x01(\bR\vtokensStale\"\x9f\x01\n" +
+	"\ftokens_stale\x18\x02 \x01(\bR\vtokensStale\"\xbd\x01\n" +
 	"\x0eBackupPosition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x1b\n" +
 	"\tseq_floor\x18\x04 \x01(\x04R\bseqFloor\x12\x18\n" +
 	"\ajoiners\x18\x05 \x01(\bR\ajoiners\x12\x10\n" +
-	"\x03run\x18\x06 \x01(\x06R\x03run\"h\n" +
+	"\x03run\x18\x06 \x01(\x06R\x03run\x12\x1c\n" +
+	"\tunsettled\x18\a \x01(\x04R\tunsettled\"h\n" +
 	"\n" +
 	"BackupMark\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12 \n" +
@@ -2412,16 +2519,17 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\x05bytes\x18\x01 \x01(\rR\x05bytes\"g\n" +
 	"\x14ReserveBytesResponse\x12\x1c\n" +
 	"\tpostponed\x18\x01 \x01(\bR\tpostponed\x121\n" +
-	"\x15pace_bytes_per_second\x18\x02 \x01(\x04R\x12paceBytesPerSecond\"\x9c\x01\n" +
+	"\x15pace_bytes_per_second\x18\x02 \x01(\x04R\x12paceBytesPerSecond\"\xb2\x01\n" +
 	"\x12RestoreKeysRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x120\n" +
 	"\arecords\x18\x02 \x03(\v2\x16.kring.v1.BackupRecordR\arecords\x12\x1c\n" +
 	"\toverwrite\x18\x03 \x01(\bR\toverwrite\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"M\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12\x14\n" +
+	"\x05fence\x18\x05 \x01(\x04R\x05fence\"M\n" +
 	"\x13RestoreKeysResponse\x12\x18\n" +
 	"\aexisted\x18\x01 \x01(\rR\aexisted\x12\x1c\n" +
-	"\tpostponed\x18\x02 \x03(\rR\tpostponed\"\xd0\x02\n" +
+	"\tpostponed\x18\x02 \x03(\rR\tpostponed\"\xe6\x02\n" +
 	"\vBackupNotes\x12,\n" +
 	"\x12newest_unix_millis\x18\x01 \x01(\x03R\x10newestUnixMillis\x121\n" +
 	"\brestores\x18\x02 \x03(\v2\x15.kring.v1.RestoreNoteR\brestores\x12\x1d\n" +
@@ -2431,7 +2539,8 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\astreams\x18\x05 \x03(\v2\x14.kring.v1.StreamNoteR\astreams\x12*\n" +
 	"\x06losses\x18\x06 \x03(\v2\x12.kring.v1.LossNoteR\x06losses\x12\x14\n" +
 	"\x05fence\x18\a \x01(\x04R\x05fence\x12!\n" +
-	"\fused_targets\x18\b \x03(\x06R\vusedTargets\"\xb3\x01\n" +
+	"\fused_targets\x18\b \x03(\x06R\vusedTargets\x12\x14\n" +
+	"\x05level\x18\t \x01(\rR\x05level\"\xb3\x01\n" +
 	"\n" +
 	"StreamNote\x12.\n" +
 	"\x06target\x18\x01 \x01(\v2\x16.kring.v1.StreamTargetR\x06target\x12*\n" +
@@ -2440,7 +2549,7 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\fnewest_level\x18\x04 \x01(\rR\vnewestLevel\"2\n" +
 	"\fStreamTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\x88\x02\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\xd4\x02\n" +
 	"\vRestoreNote\x12\x1b\n" +
 	"\tto_prefix\x18\x01 \x01(\fR\btoPrefix\x12\x18\n" +
 	"\aoptions\x18\x02 \x01(\fR\aoptions\x12,\n" +
@@ -2451,7 +2560,11 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"partitions\x12*\n" +
 	"\x11noted_unix_millis\x18\x06 \x01(\x03R\x0fnotedUnixMillis\x12\x1c\n" +
 	"\tinherited\x18\a \x01(\bR\tinherited\x12\x16\n" +
-	"\x06closed\x18\b \x01(\bR\x06closed\"\xd5\x03\n" +
+	"\x06closed\x18\b \x01(\bR\x06closed\x12\x16\n" +
+	"\x06holder\x18\t \x01(\x06R\x06holder\x12\x14\n" +
+	"\x05fence\x18\n" +
+	" \x01(\x04R\x05fence\x12\x1c\n" +
+	"\tunwritten\x18\v \x01(\bR\tunwritten\"\x9b\x04\n" +
 	"\x11NoteBackupRequest\x12,\n" +
 	"\x12backup_unix_millis\x18\x01 \x01(\x03R\x10backupUnixMillis\x12/\n" +
 	"\arestore\x18\x02 \x01(\v2\x15.kring.v1.RestoreNoteR\arestore\x12\x16\n" +
@@ -2466,7 +2579,11 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"closeRange\x12\x1f\n" +
 	"\vtarget_hash\x18\v \x01(\x06R\n" +
-	"targetHash\"\x85\x01\n" +
+	"targetHash\x12\x19\n" +
+	"\x05claim\x18\f \x01(\x04H\x00R\x05claim\x88\x01\x01\x12\x1f\n" +
+	"\vkeep_closed\x18\r \x03(\fR\n" +
+	"keepClosedB\b\n" +
+	"\x06_claim\"\x85\x01\n" +
 	"\x14RaiseVersionsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -2562,50 +2679,52 @@ var file_kring_v1_backup_proto_goTypes = []any{
 	(*DiskStart)(nil),              // 31: kring.v1.DiskStart
 	(*LossNote)(nil),               // 32: kring.v1.LossNote
 	(*LossReport)(nil),             // 33: kring.v1.LossReport
-	(*Attributes)(nil),             // 34: kring.v1.Attributes
+	(*DefaultTTL)(nil),             // 34: kring.v1.DefaultTTL
+	(*Attributes)(nil),             // 35: kring.v1.Attributes
 }
 var file_kring_v1_backup_proto_depIdxs = []int32{
 	7,  // 0: kring.v1.BackupPositions.partitions:type_name -> kring.v1.BackupPosition
 	6,  // 1: kring.v1.BackupPositions.standby:type_name -> kring.v1.StandbyCut
 	30, // 2: kring.v1.BackupPositions.disks:type_name -> kring.v1.DiskHistory
-	8,  // 3: kring.v1.ReadPageRequest.mark:type_name -> kring.v1.BackupMark
-	7,  // 4: kring.v1.ReadPageResponse.position:type_name -> kring.v1.BackupPosition
-	8,  // 5: kring.v1.ReadPageResponse.mark:type_name -> kring.v1.BackupMark
-	12, // 6: kring.v1.ReadLogsRequest.ranges:type_name -> kring.v1.LogRange
-	14, // 7: kring.v1.LogPages.pages:type_name -> kring.v1.LogPage
-	16, // 8: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
-	34, // 9: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
-	0,  // 10: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
-	16, // 11: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
-	24, // 12: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
-	22, // 13: kring.v1.BackupNotes.streams:type_name -> kring.v1.StreamNote
-	32, // 14: kring.v1.BackupNotes.losses:type_name -> kring.v1.LossNote
-	23, // 15: kring.v1.StreamNote.target:type_name -> kring.v1.StreamTarget
-	24, // 16: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
-	23, // 17: kring.v1.NoteBackupRequest.stream_target:type_name -> kring.v1.StreamTarget
-	33, // 18: kring.v1.NoteBackupRequest.losses:type_name -> kring.v1.LossReport
-	7,  // 19: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
-	16, // 20: kring.v1.ApplyChangesRequest.records:type_name -> kring.v1.BackupRecord
-	31, // 21: kring.v1.DiskHistory.starts:type_name -> kring.v1.DiskStart
-	1,  // 22: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
-	3,  // 23: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
-	9,  // 24: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
-	11, // 25: kring.v1.BackupService.ReadLogs:input_type -> kring.v1.ReadLogsRequest
-	17, // 26: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
-	25, // 27: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
-	26, // 28: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
-	2,  // 29: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
-	5,  // 30: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
-	10, // 31: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
-	13, // 32: kring.v1.BackupService.ReadLogs:output_type -> kring.v1.LogPages
-	18, // 33: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
-	21, // 34: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
-	27, // 35: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
-	29, // [29:36] is the sub-list for method output_type
-	22, // [22:29] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	34, // 3: kring.v1.BackupPositions.default_ttls:type_name -> kring.v1.DefaultTTL
+	8,  // 4: kring.v1.ReadPageRequest.mark:type_name -> kring.v1.BackupMark
+	7,  // 5: kring.v1.ReadPageResponse.position:type_name -> kring.v1.BackupPosition
+	8,  // 6: kring.v1.ReadPageResponse.mark:type_name -> kring.v1.BackupMark
+	12, // 7: kring.v1.ReadLogsRequest.ranges:type_name -> kring.v1.LogRange
+	14, // 8: kring.v1.LogPages.pages:type_name -> kring.v1.LogPage
+	16, // 9: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
+	35, // 10: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
+	0,  // 11: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
+	16, // 12: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
+	24, // 13: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
+	22, // 14: kring.v1.BackupNotes.streams:type_name -> kring.v1.StreamNote
+	32, // 15: kring.v1.BackupNotes.losses:type_name -> kring.v1.LossNote
+	23, // 16: kring.v1.StreamNote.target:type_name -> kring.v1.StreamTarget
+	24, // 17: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
+	23, // 18: kring.v1.NoteBackupRequest.stream_target:type_name -> kring.v1.StreamTarget
+	33, // 19: kring.v1.NoteBackupRequest.losses:type_name -> kring.v1.LossReport
+	7,  // 20: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
+	16, // 21: kring.v1.ApplyChangesRequest.records:type_name -> kring.v1.BackupRecord
+	31, // 22: kring.v1.DiskHistory.starts:type_name -> kring.v1.DiskStart
+	1,  // 23: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
+	3,  // 24: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
+	9,  // 25: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
+	11, // 26: kring.v1.BackupService.ReadLogs:input_type -> kring.v1.ReadLogsRequest
+	17, // 27: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
+	25, // 28: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
+	26, // 29: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
+	2,  // 30: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
+	5,  // 31: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
+	10, // 32: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
+	13, // 33: kring.v1.BackupService.ReadLogs:output_type -> kring.v1.LogPages
+	18, // 34: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
+	21, // 35: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
+	27, // 36: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
+	30, // [30:37] is the sub-list for method output_type
+	23, // [23:30] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_backup_proto_init() }
@@ -2614,6 +2733,9 @@ func file_kring_v1_backup_proto_init() {
 		return
 	}
 	file_kring_v1_data_proto_init()
+	file_kring_v1_ring_proto_init()
+	file_kring_v1_backup_proto_msgTypes[4].OneofWrappers = []any{}
+	file_kring_v1_backup_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -275,7 +275,7 @@ type Request struct {
 	// A transaction of gets within one partition returns Response.State.guard. If it reserves, it may ask for 10 s instead. Any
 	// other transaction may have 100,000 parts.
 	Guarded bool   `protobuf:"varint,100,opt,name=guarded,proto3" json:"guarded,omitempty"`
-	Fence   uint64 `protobuf:"varint,101,opt,name=fence,proto3" json:"fence,omitempty"` // a write into a standby: the number of its fence; 0: the write of a client.
+	Fence   uint64 `protobuf:"varint,101,opt,name=fence,proto3" json:"fence,omitempty"` // a write of a restore or into a standby: the number of its fence; 0: the write of a client.
 	// get, head: the sender takes the node for a follower in its own zone. The node answers if it can prove that its copy of the key
 	// is current. Otherwise it returns NOT_PRIMARY with Response.near_refusal.
 	Near bool `protobuf:"varint,102,opt,name=near,proto3" json:"near,omitempty"`

@@ -23,13 +23,14 @@ const (
 
 // ChangeFenceRequest is the body of POST /v1/restore/fence.
 type ChangeFenceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`   // of the present fence
-	Next          *Fence                 `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`        // only its mode, its holder and, for a new standby, loading count; absent: the fence stays
-	Tokens        *AccessList            `protobuf:"bytes,3,opt,name=tokens,proto3" json:"tokens,omitempty"`    // of a standby's source; absent: the tokens stay
-	Abandon       bool                   `protobuf:"varint,4,opt,name=abandon,proto3" json:"abandon,omitempty"` // open a standby although its keys may not be those of one cut
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Number         uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`                                       // of the present fence
+	Next           *Fence                 `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`                                            // only its mode, its holder and, for a new standby, loading count; absent: the fence stays
+	Tokens         *AccessList            `protobuf:"bytes,3,opt,name=tokens,proto3" json:"tokens,omitempty"`                                        // of a standby's source; absent: the tokens stay
+	Abandon        bool                   `protobuf:"varint,4,opt,name=abandon,proto3" json:"abandon,omitempty"`                                     // open a standby although its keys may not be those of one cut
+	ReplacesRanges bool                   `protobuf:"varint,5,opt,name=replaces_ranges,json=replacesRanges,proto3" json:"replaces_ranges,omitempty"` // next.restoring has the closed ranges of a standby's source; ignored below cluster level 17
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ChangeFenceRequest) Reset() {
@@ -86,6 +87,13 @@ func (x *ChangeFenceRequest) GetTokens() *AccessList {
 func (x *ChangeFenceRequest) GetAbandon() bool {
 	if x != nil {
 		return x.Abandon
+	}
+	return false
+}
+
+func (x *ChangeFenceRequest) GetReplacesRanges() bool {
+	if x != nil {
+		return x.ReplacesRanges
 	}
 	return false
 }
@@ -496,16 +504,18 @@ func (x *StandbyProgress) GetRecoveries() uint64 {
 // StandbyRecord is a value among the keys of a standby. So it survives what they survive, and goes back
 // with them. One key has the whole record. Each partition also has a stamp: the progress when the partition was last written.
 type StandbyRecord struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Progress         *StandbyProgress       `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
-	Stamps           []uint64               `protobuf:"varint,2,rep,packed,name=stamps,proto3" json:"stamps,omitempty"`                                        // the round of each partition's stamp
-	TokensUnixMillis int64                  `protobuf:"varint,3,opt,name=tokens_unix_millis,json=tokensUnixMillis,proto3" json:"tokens_unix_millis,omitempty"` // as in FenceState
-	Promoted         bool                   `protobuf:"varint,4,opt,name=promoted,proto3" json:"promoted,omitempty"`                                           // clients may have written
-	ClusterId        string                 `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`                         // of the standby that has written it; empty: an older release has
-	LoadedUnixMillis int64                  `protobuf:"varint,6,opt,name=loaded_unix_millis,json=loadedUnixMillis,proto3" json:"loaded_unix_millis,omitempty"` // the backup that it has loaded last; 0: not known
-	SourceFloors     uint64                 `protobuf:"varint,7,opt,name=source_floors,json=sourceFloors,proto3" json:"source_floors,omitempty"`               // the sum of BackupPosition.seq_floor in that backup
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Progress           *StandbyProgress       `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
+	Stamps             []uint64               `protobuf:"varint,2,rep,packed,name=stamps,proto3" json:"stamps,omitempty"`                                              // the round of each partition's stamp
+	TokensUnixMillis   int64                  `protobuf:"varint,3,opt,name=tokens_unix_millis,json=tokensUnixMillis,proto3" json:"tokens_unix_millis,omitempty"`       // as in FenceState
+	Promoted           bool                   `protobuf:"varint,4,opt,name=promoted,proto3" json:"promoted,omitempty"`                                                 // clients may have written
+	ClusterId          string                 `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`                               // of the standby that has written it; empty: an older release has
+	LoadedUnixMillis   int64                  `protobuf:"varint,6,opt,name=loaded_unix_millis,json=loadedUnixMillis,proto3" json:"loaded_unix_millis,omitempty"`       // the backup that it has loaded last; 0: not known
+	SourceFloors       uint64                 `protobuf:"varint,7,opt,name=source_floors,json=sourceFloors,proto3" json:"source_floors,omitempty"`                     // the sum of BackupPosition.seq_floor in that backup
+	SourceSettings     []byte                 `protobuf:"bytes,8,opt,name=source_settings,json=sourceSettings,proto3" json:"source_settings,omitempty"`                // the source's default TTLs and closed ranges, in the JSON of a backup; empty: not known
+	SettingsUnixMillis int64                  `protobuf:"varint,9,opt,name=settings_unix_millis,json=settingsUnixMillis,proto3" json:"settings_unix_millis,omitempty"` // the moment of those default TTLs
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *StandbyRecord) Reset() {
@@ -583,6 +593,20 @@ func (x *StandbyRecord) GetLoadedUnixMillis() int64 {
 func (x *StandbyRecord) GetSourceFloors() uint64 {
 	if x != nil {
 		return x.SourceFloors
+	}
+	return 0
+}
+
+func (x *StandbyRecord) GetSourceSettings() []byte {
+	if x != nil {
+		return x.SourceSettings
+	}
+	return nil
+}
+
+func (x *StandbyRecord) GetSettingsUnixMillis() int64 {
+	if x != nil {
+		return x.SettingsUnixMillis
 	}
 	return 0
 }
@@ -930,12 +954,13 @@ var File_kring_v1_fence_proto protoreflect.FileDescriptor
 
 const file_kring_v1_fence_proto_rawDesc = "" +
 	"\n" +
-	"\x14kring/v1/fence.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x13kring/v1/ring.proto\"\x99\x01\n" +
+	"\x14kring/v1/fence.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x13kring/v1/ring.proto\"\xc2\x01\n" +
 	"\x12ChangeFenceRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12#\n" +
 	"\x04next\x18\x02 \x01(\v2\x0f.kring.v1.FenceR\x04next\x12,\n" +
 	"\x06tokens\x18\x03 \x01(\v2\x14.kring.v1.AccessListR\x06tokens\x12\x18\n" +
-	"\aabandon\x18\x04 \x01(\bR\aabandon\"\xa7\x01\n" +
+	"\aabandon\x18\x04 \x01(\bR\aabandon\x12'\n" +
+	"\x0freplaces_ranges\x18\x05 \x01(\bR\x0ereplacesRanges\"\xa7\x01\n" +
 	"\x12NoteStandbyRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x125\n" +
 	"\bprogress\x18\x02 \x01(\v2\x19.kring.v1.StandbyProgressR\bprogress\x12\x1f\n" +
@@ -987,7 +1012,7 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x03 \x01(\rR\n" +
 	"partitions\x12\x14\n" +
-	"\x05first\x18\x04 \x01(\bR\x05first\"\x9a\x02\n" +
+	"\x05first\x18\x04 \x01(\bR\x05first\"\xf5\x02\n" +
 	"\rStandbyRecord\x125\n" +
 	"\bprogress\x18\x01 \x01(\v2\x19.kring.v1.StandbyProgressR\bprogress\x12\x16\n" +
 	"\x06stamps\x18\x02 \x03(\x04R\x06stamps\x12,\n" +
@@ -996,7 +1021,9 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x05 \x01(\tR\tclusterId\x12,\n" +
 	"\x12loaded_unix_millis\x18\x06 \x01(\x03R\x10loadedUnixMillis\x12#\n" +
-	"\rsource_floors\x18\a \x01(\x04R\fsourceFloors\"B\n" +
+	"\rsource_floors\x18\a \x01(\x04R\fsourceFloors\x12'\n" +
+	"\x0fsource_settings\x18\b \x01(\fR\x0esourceSettings\x120\n" +
+	"\x14settings_unix_millis\x18\t \x01(\x03R\x12settingsUnixMillis\"B\n" +
 	"\fSegmentPlace\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x1a\n" +
 	"\bsegments\x18\x02 \x01(\rR\bsegments\"L\n" +

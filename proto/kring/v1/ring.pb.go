@@ -550,7 +550,7 @@ type Fence struct {
 	Holder   uint64                 `protobuf:"fixed64,3,opt,name=holder,proto3" json:"holder,omitempty"`    // random ID of the process that has set it
 	Promoted bool                   `protobuf:"varint,4,opt,name=promoted,proto3" json:"promoted,omitempty"` // the cluster was a standby
 	// From cluster level 16 on.
-	Restoring     []byte `protobuf:"bytes,5,opt,name=restoring,proto3" json:"restoring,omitempty"` // the prefixes that restores have closed to clients, each after its length in two bytes, big-endian
+	Restoring     []byte `protobuf:"bytes,5,opt,name=restoring,proto3" json:"restoring,omitempty"` // the ranges of unfinished restores, with their owners; package restoring has the encoding
 	Loading       bool   `protobuf:"varint,6,opt,name=loading,proto3" json:"loading,omitempty"`    // all keys are closed to clients, because the standby has not completed its first load
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -39,9 +39,10 @@ type Summary struct {
 	Source    time.Time `json:"source_moment,omitzero"` // the cluster was a standby, and had its source's keys of this moment
 	Problem   string    `json:"problem,omitempty"`      // why it is damaged or unreadable
 	Encrypted bool      `json:"encrypted,omitempty"`
-	Tokens    bool      `json:"tokens,omitempty"`   // it has the cluster's tokens
-	Misdated  bool      `json:"misdated,omitempty"` // its moment is in the future, or after that of a later backup
-	Follows   string    `json:"follows,omitempty"`  // the kind of the loss between the backup before and this one
+	Tokens    bool      `json:"tokens,omitempty"`    // it has the cluster's tokens
+	Restoring bool      `json:"restoring,omitempty"` // it lacks the ranges that a restore had closed
+	Misdated  bool      `json:"misdated,omitempty"`  // its moment is in the future, or after that of a later backup
+	Follows   string    `json:"follows,omitempty"`   // the kind of the loss between the backup before and this one
 
 	Manifest *Manifest `json:"-"` // nil: not readable
 	Err      error     `json:"-"` // the error behind Problem
@@ -51,7 +52,7 @@ type Summary struct {
 func (m *Manifest) Summary() Summary {
 	i := Summary{
 		Moment: m.Moment, State: Complete, Kind: "full", Cluster: m.Cluster, NewBytes: m.NewBytes, Bytes: m.Bytes(),
-		Encrypted: m.Encrypted(), Tokens: m.HasTokens, Manifest: m,
+		Encrypted: m.Encrypted(), Tokens: m.HasTokens, Restoring: m.Restoring, Manifest: m,
 	}
 	i.Source, i.Follows = DataMoment(time.Time{}, m.Source), m.precedingLossKind()
 	if m.Increments > 0 {

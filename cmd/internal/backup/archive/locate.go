@@ -25,8 +25,8 @@ type RestorePoint struct {
 	LastSegment  SegmentName // the last segment to read after the backup; zero: none
 }
 
-// cutMoment returns the moment of the point's cut. Moment is later if the cluster has been idle since.
-func (p *RestorePoint) cutMoment() time.Time {
+// CutMoment returns the moment of the point's cut. Moment is later if the cluster has been idle since.
+func (p *RestorePoint) CutMoment() time.Time {
 	if p.LastSegment == (SegmentName{}) {
 		return p.BackupMoment
 	}
@@ -57,7 +57,7 @@ func (c *Catalog) Locate(ctx context.Context, at time.Time, o RunOptions) (Resto
 	case found.earlierPass != nil && errors.Is(refusal, ErrFuture): // the time has passed only once so far
 		return *found.earlierPass, nil
 	case found.earlierPass != nil:
-		first, second := FormatMoment(found.earlierPass.cutMoment()), FormatMoment(found.cutMoment())
+		first, second := FormatMoment(found.earlierPass.CutMoment()), FormatMoment(found.CutMoment())
 		return alone, fmt.Errorf("%w, so %s can mean the keys of %s, before its correction, or those of %s: %w",
 			errWrongClock, FormatMoment(at), first, second, ErrAmbiguous)
 	case refusal != nil && !found.inPeriod:
@@ -112,9 +112,9 @@ func (c *Catalog) chooseNewer(
 ) (locateResult, error) {
 	intact := found.Problem == nil
 	switch {
-	case best.Problem == nil && best.cutMoment().Equal(at):
+	case best.Problem == nil && best.CutMoment().Equal(at):
 		return best, nil
-	case intact && found.cutMoment().Equal(at):
+	case intact && found.CutMoment().Equal(at):
 		return found, nil
 	}
 	order, err := c.Compare(ctx, found.RestorePoint, last)

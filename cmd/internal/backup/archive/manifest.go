@@ -63,6 +63,8 @@ type Manifest struct {
 	HasTokens  bool         `json:"has_tokens,omitempty"`    // Settings includes the tokens
 	Folder     string       `json:"stream,omitempty"`        // the folder of the segments that continue it
 	Source     int64        `json:"source_moment,omitempty"` // see CutMetadata
+	// Restoring says that Settings has closed ranges, of which the backup has only a part.
+	Restoring bool `json:"restoring,omitempty"`
 	// Losses has those before this backup that were not released then, oldest first. It is nil only if an older release wrote the manifest.
 	Losses []Loss `json:"losses,omitzero"`
 }

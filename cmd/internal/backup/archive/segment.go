@@ -11,8 +11,6 @@ import (
 	"io/fs"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -68,7 +66,10 @@ type SegmentHeader struct {
 	Name string `json:"name"`
 	// Positions: the positions of the changed partitions after this segment.
 	Positions map[uint32]Position `json:"positions"`
-	Tokens    *[]byte             `json:"tokens,omitempty"` // an AccessList, stored like a page; nil: no change
+	// Settings: SavedSettings, stored like a page; nil: no change. The first cut of a folder has them.
+	Settings *[]byte `json:"settings,omitempty"`
+	// Tokens: SavedSettings.Access, stored like a page. A standby of 0.14.0 would miss revocations without it.
+	Tokens *[]byte `json:"tokens,omitempty"`
 	// ReadOnly: the cluster was read-only at its cut, and all writes had ended.
 	ReadOnly bool `json:"read_only,omitempty"`
 	// Disks: the disks at its cut; empty: unchanged since the segment before.
@@ -196,20 +197,4 @@ func (s *Segment) Pages(unpack Unpacker, partitions int) ([]LogPage, error) {
 		pages[i] = LogPage{p.Partition, p.Since, p.Seq, records.Records}
 	}
 	return pages, nil
-}
-
-// ReadTokens decodes the list of a segment; nil: it has none.
-func (s *Segment) ReadTokens(unpack Unpacker) (*kringv1.AccessList, error) {
-	if s.Tokens == nil {
-		return nil, nil
-	}
-	b, err := unpack(s.Name, *s.Tokens)
-	if err != nil {
-		return nil, err
-	}
-	list := new(kringv1.AccessList)
-	if err := proto.Unmarshal(b, list); err != nil {
-		return nil, Damagef(s.Name, "its tokens: %v", err)
-	}
-	return list, nil
 }

@@ -1,17 +1,20 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"slices"
 	"strconv"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/gateway/api"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring/ringpb"
 )
 
 // ErrNotAdmin is the error of SettingsClient.Tokens for a caller who is no administrator.
@@ -28,16 +31,88 @@ type SettingsClient interface {
 	PutToken(ctx context.Context, token *kringv1.Token) error
 }
 
-// SavedSettings is what a backup has beside the keys.
+// SavedSettings is all state of a cluster, besides its keys, that a restore or a promotion uses. Manifests and segments
+// store it in the same form. Each part but Closed may be unknown, as when no coordinator has answered.
 type SavedSettings struct {
-	Cluster api.Settings `json:"cluster"`
+	Cluster api.Settings `json:"cluster"` // zero: neither it nor Limits is known
 	Limits  api.Limits   `json:"limits"`
 	Access  []byte       `json:"access,omitempty"` // an encoded AccessList
 	Open    bool         `json:"open,omitempty"`   // the cluster had no tokens
 
-	DefaultTTLs []api.DefaultTTL `json:"default_ttls,omitzero"` // nil: an older release took the backup
+	DefaultTTLs []api.DefaultTTL `json:"default_ttls,omitzero"` // nil: not known
+	// Closed lists the ranges that unfinished restores had closed to clients, in the form of package restoring. The
+	// moment has only a part of their keys.
+	Closed []byte `json:"closed,omitempty"`
 
 	Tokens []*kringv1.Token `json:"-"` // decoded from Access
+	Moment time.Time        `json:"-"` // of the backup or the segment that was read
+}
+
+// HasTokens reports whether the tokens are known. s may be nil.
+func (s *SavedSettings) HasTokens() bool { return s != nil && (len(s.Access) > 0 || s.Open) }
+
+// HasLimits reports whether Cluster and Limits are known. s may be nil.
+func (s *SavedSettings) HasLimits() bool { return s != nil && s.Cluster != api.Settings{} }
+
+// ClosedRanges returns Closed. s may be nil.
+func (s *SavedSettings) ClosedRanges() string {
+	if s == nil {
+		return ""
+	}
+	return string(s.Closed)
+}
+
+// TokenList returns the tokens for a standby; nil: they are not known. s may be nil.
+func (s *SavedSettings) TokenList() *kringv1.AccessList {
+	if !s.HasTokens() {
+		return nil
+	}
+	return &kringv1.AccessList{Tokens: s.Tokens, SourceUnixMillis: s.Moment.UnixMilli()}
+}
+
+// Then returns the settings of a later moment, and takes their unknown parts from s. Both may be nil.
+func (s *SavedSettings) Then(later *SavedSettings) *SavedSettings {
+	if s == nil || later == nil {
+		return cmp.Or(later, s)
+	}
+	next := *later
+	if !later.HasLimits() {
+		next.Cluster, next.Limits = s.Cluster, s.Limits
+	}
+	if !later.HasTokens() {
+		next.Access, next.Open, next.Tokens = s.Access, s.Open, s.Tokens
+	}
+	if later.DefaultTTLs == nil {
+		next.DefaultTTLs = s.DefaultTTLs
+	}
+	return &next
+}
+
+// At returns the settings with the parts that a cut has. s may be nil.
+func (s *SavedSettings) At(cut *kringv1.BackupPositions) *SavedSettings {
+	own := &SavedSettings{Closed: cut.GetRestoring()}
+	if cut.Revision != nil { // a gateway of 0.14.0 reports no default TTLs
+		own.DefaultTTLs = api.DefaultTTLsOf(ringpb.ToDefaultTTLs(cut.GetDefaultTtls())).Rules
+	}
+	return s.Then(own)
+}
+
+// DecodeSettings decodes the settings of a moment from their JSON. name is that of their file.
+func DecodeSettings(name string, b []byte, moment time.Time) (*SavedSettings, error) {
+	s := &SavedSettings{Moment: moment}
+	if err := json.Unmarshal(b, s); err != nil {
+		return nil, Damagef(name, "its settings: %v", err)
+	}
+	return s, s.decodeTokens(name)
+}
+
+func (s *SavedSettings) decodeTokens(name string) error {
+	list := new(kringv1.AccessList)
+	if err := proto.Unmarshal(s.Access, list); err != nil {
+		return Damagef(name, "its tokens: %v", err)
+	}
+	s.Tokens = list.GetTokens()
+	return nil
 }
 
 // ReadSettings returns the settings of a backup; nil: it has none.
@@ -50,24 +125,24 @@ func (m *Manifest) ReadSettings(keys crypt.SecretKeys) (*SavedSettings, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, list := new(SavedSettings), new(kringv1.AccessList)
-	if err := json.Unmarshal(b, s); err != nil {
-		return nil, Damagef(name, "its settings: %v", err)
-	}
-	if err := proto.Unmarshal(s.Access, list); err != nil {
-		return nil, Damagef(name, "its tokens: %v", err)
-	}
-	s.Tokens = list.GetTokens()
-	return s, nil
+	return DecodeSettings(name, b, m.Moment)
 }
 
-// SavedTokens returns the tokens of a backup for a standby; nil: it has none.
-func (m *Manifest) SavedTokens(keys crypt.SecretKeys) (*kringv1.AccessList, error) {
-	s, err := m.ReadSettings(keys)
-	if s == nil || !m.HasTokens && !s.Open {
+// ReadSettings returns the settings of a segment; nil: they have not changed.
+func (s *Segment) ReadSettings(unpack Unpacker, moment time.Time) (*SavedSettings, error) {
+	stored := cmp.Or(s.Settings, s.Tokens)
+	if stored == nil {
+		return nil, nil
+	}
+	b, err := unpack(s.Name, *stored)
+	if err != nil {
 		return nil, err
 	}
-	return &kringv1.AccessList{Tokens: s.Tokens, SourceUnixMillis: m.Moment.UnixMilli()}, nil
+	if s.Settings != nil {
+		return DecodeSettings(s.Name, b, moment)
+	}
+	tokens := &SavedSettings{Access: b, Open: len(b) == 0, Moment: moment} // up to 0.14.0, segments had only these
+	return tokens, tokens.decodeTokens(s.Name)
 }
 
 // WithoutPrefixesOf returns the rules for whose prefixes others has none.

@@ -1,14 +1,12 @@
 package readback
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 // replay reads the segments after a backup, in order.
@@ -20,8 +18,8 @@ type replay struct {
 	fromMillis     int64                                                      // skip the segments of earlier moments
 	isLastSegment  func(n archive.SegmentName) bool                           // reports that n is the last one to read; nil: read all
 	visit          func(n archive.SegmentName, pages []archive.LogPage) error // must not keep the pages
+	onSettings     func(*archive.SavedSettings)                               // gets those of each segment that has any; may be nil
 
-	tokens          *kringv1.AccessList // the last list in the segments that were read; nil: none
 	reader          segmentReader
 	lastGoodMoment  time.Time
 	pendingSegments []archive.SegmentName
@@ -85,7 +83,9 @@ func (r *replay) readPending(ctx context.Context) error {
 		err := r.visit(names[i], l.pages)
 		if err == nil {
 			r.advancePast(names[i])
-			r.tokens = cmp.Or(l.tokens, r.tokens)
+		}
+		if err == nil && l.settings != nil && r.onSettings != nil {
+			r.onSettings(l.settings)
 		}
 		return err
 	})

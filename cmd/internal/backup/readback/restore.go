@@ -24,7 +24,7 @@ import (
 type RestoreOptions struct {
 	archive.RunOptions
 	At        time.Time // use the newest moment up to this time; zero: that of an unfinished restore, or the newest
-	FailOnGap bool      // refuse a moment long before At, unless no key has changed in between
+	FailOnGap bool      // refuse a moment long before At, unless no key has changed in between; Overwrite implies it
 	Prefix    []byte    // selects the keys in the backup
 	ToPrefix  []byte    // replaces Prefix
 	Merge     bool      // the cluster may have keys with ToPrefix
@@ -58,9 +58,10 @@ type RestoreResult struct {
 	Target       string         `json:"target"`
 	Limits       bool           `json:"limits,omitempty"`       // the limits for transfers are those of the backup
 	DefaultTTLs  int            `json:"default_ttls,omitempty"` // how many rules the backup has
-	LimitsMoment time.Time      `json:"limits_moment,omitzero"` // segments have no limits, so these may be older than Moment
+	LimitsMoment time.Time      `json:"limits_moment,omitzero"` // older than Moment if its segments have no settings
 	Tokens       []string       `json:"tokens,omitempty"`       // the backup's tokens that the cluster now has
 	NotRestored  []string       `json:"not_restored,omitempty"` // each with its reason
+	Closed       []string       `json:"closed,omitempty"`       // prefixes that stay closed, as at Moment
 	Continues    bool           `json:"continues,omitempty"`    // this cluster may now add backups to the target
 	Held         []archive.Loss `json:"held,omitempty"`         // the losses just after Moment that no operator has released
 }
@@ -82,19 +83,22 @@ type restoreRun struct {
 	sourceMillis    int64                  // the point's archive.CutMetadata.Source
 	manifest        *archive.Manifest      // the manifest of the point's backup
 	spool           *spool                 // nil: the point has no segments
-	settings        *archive.SavedSettings // nil: the backup has none
+	settings        *archive.SavedSettings // those of the point, after readMoment; nil: it has none
+	limitsMoment    time.Time              // see RestoreResult
+	revoked         map[string]bool        // the names of the point's tokens that later moments lack
+	keptClosed      [][]byte               // the prefixes in the cluster whose keys the point lacks
 	reader          *reader
 	isResumed       bool
 	firstPartition  int                  // partitions of the backup that earlier runs have restored
-	closingFence    uint64               // the number of a fence that closes the range; 0: the range is open
 	nodeStartIDs    archive.NodeStartIDs // the processes before the first write
-	pinned          bool
+	claim           rangeClaim
 	pins            []archive.Pin // the pins to delete at the end
 }
 
 // Restore writes the keys of a backup to a cluster. It reads all of them once before it changes anything. The
-// coordinators have a note of its progress until it is complete. Unless it merges, clients cannot reach its range
-// meanwhile. The tokens come after the keys, so that no application sees half of a merge either.
+// coordinators have a note of its progress until it is complete. Meanwhile no other restore can write into its range,
+// and unless it merges, clients cannot reach that range.
+// The tokens come after the keys, so that no application sees half of a merge either.
 func Restore(ctx context.Context, c Cluster, t target.Target, o RestoreOptions) (*RestoreResult, error) {
 	r := &restoreRun{RestoreOptions: o, cluster: c, target: t}
 	counts, err := r.prepare(ctx)
@@ -114,8 +118,8 @@ func Restore(ctx context.Context, c Cluster, t target.Target, o RestoreOptions) 
 	}
 	// The settings precede the opening of the range, so that the first writes of clients get their default TTLs.
 	settingsErr := r.restoreSettings(ctx, r.settings, r.coversAllKeys() && r.manifest.Cluster != r.clusterID, result)
-	if r.pinned {
-		if err := r.unpinBackup(ctx); err != nil {
+	if r.claim.holder != 0 {
+		if err := r.unpinBackup(ctx, r.keptClosed); err != nil {
 			return nil, fmt.Errorf("%w\nAll keys are restored, but the coordinators have not noted that. "+
 				"Run the same command again", err)
 		}
@@ -140,8 +144,8 @@ func (r *restoreRun) newResult() *RestoreResult {
 	if r.sourceMillis != 0 {
 		result.Saved = r.point.Moment
 	}
-	if r.NoKeys && !r.Tokens {
-		result.Moment, result.Saved = r.manifest.Moment, time.Time{}
+	for _, prefix := range r.keptClosed {
+		result.Closed = append(result.Closed, string(prefix))
 	}
 	for _, l := range r.catalog.HeldLosses() {
 		if !r.NoKeys && !r.DryRun && l.Before.Equal(r.point.Moment) {
@@ -175,10 +179,10 @@ func (r *restoreRun) coversAllKeys() bool { return len(r.Prefix) == 0 && len(r.T
 // prepare does everything before the first write. It returns the number of keys to restore from each partition.
 func (r *restoreRun) prepare(ctx context.Context) ([]int64, error) {
 	switch err := r.open(ctx); {
-	case err != nil || r.NoKeys && !r.Tokens:
+	case err != nil:
 		return nil, err
 	case r.NoKeys:
-		return nil, r.readSegments(ctx)
+		return nil, r.readMoment(ctx)
 	}
 	raise, err := r.mustRaiseVersions(ctx, r.manifest)
 	if err == nil {
@@ -198,7 +202,7 @@ func (r *restoreRun) prepare(ctx context.Context) ([]int64, error) {
 	}
 	var counts []int64
 	group, running := errgroup.WithContext(ctx)
-	group.Go(func() error { return r.awaitClosed(running) })
+	group.Go(func() error { return r.awaitClaim(running) })
 	if !r.DryRun {
 		group.Go(func() error {
 			r.nodeStartIDs = archive.FetchNodeStartIDs(running, r.cluster, r.RunOptions)
@@ -241,7 +245,7 @@ func (r *restoreRun) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	r.clusterID = notes.GetClusterId()
+	r.clusterID, r.claim.notes = notes.GetClusterId(), notes
 	if !r.NoKeys {
 		if err := r.resume(ctx, notes); err != nil {
 			return err
@@ -261,10 +265,31 @@ func (r *restoreRun) open(ctx context.Context) (err error) {
 		}
 		r.sourceMillis = cut.SourceMillis
 	}
-	if r.settings, err = r.checkSettings(ctx, r.manifest); err != nil {
+	if r.settings, err = r.manifest.ReadSettings(r.SecretKeys); err != nil {
 		return err
 	}
+	r.limitsMoment = r.manifest.Moment
+	if r.Settings || r.Tokens {
+		if _, err := r.Control.Tokens(ctx); err != nil {
+			return fmt.Errorf("--settings and --tokens need an administrator: %w", err)
+		}
+	}
 	return r.checkLosses()
+}
+
+// readMoment reads the segments of the point, and checks that its settings allow the restore.
+func (r *restoreRun) readMoment(ctx context.Context) error {
+	err := r.readSegments(ctx)
+	if err == nil {
+		err = r.checkSettings()
+	}
+	if err == nil && !r.NoKeys {
+		err = r.checkClosedRanges()
+	}
+	if err == nil && r.Tokens {
+		r.revoked, err = r.findRevokedTokens(ctx)
+	}
+	return err
 }
 
 // verifyAndCountKeys reads and checks the keys of the range. It ignores what earlier checks have found, because the range may not need
@@ -275,7 +300,7 @@ func (r *restoreRun) verifyAndCountKeys(ctx context.Context) (counts []int64, er
 	if err := r.manifest.CheckListing(sizes); err != nil {
 		return nil, err
 	}
-	if err := r.readSegments(ctx); err != nil {
+	if err := r.readMoment(ctx); err != nil {
 		return nil, err
 	}
 	err = archive.RetryOnDamage(func() (err error) {
@@ -297,48 +322,43 @@ func (r *restoreRun) resume(ctx context.Context, notes *kringv1.BackupNotes) err
 		return err
 	}
 	occupied, err := r.cluster.HasKeys(ctx, r.ToPrefix)
-	if err != nil || !occupied { // whatever an earlier run has written is gone
+	n := noteOf(notes, r.ToPrefix)
+	r.claim.wasEmpty, r.isResumed = !occupied, n != nil
+	switch {
+	case err != nil:
 		return err
-	}
-	for _, n := range notes.GetRestores() {
-		if !bytes.Equal(n.GetToPrefix(), r.ToPrefix) {
-			continue
-		}
-		if n.GetMomentUnixMillis() == 0 { // only the nodes have remembered that the range is closed
-			if r.At.IsZero() {
-				return fmt.Errorf("a restore of these keys is not finished, and restored coordinators do not know its "+
-					"backup: give its moment in --at. Or forget it:\n%s", abandonCommand(r.ToPrefix))
-			}
-			r.isResumed = true
-			return nil
-		}
-		moment := time.UnixMilli(n.GetMomentUnixMillis())
-		earlier, found, err := r.locateExactly(ctx, moment)
-		var advice string
-		switch {
-		case err != nil:
-			return err
-		case !found:
-			advice = fmt.Sprintf("%s does not have that backup. Give the target that has it", r.target)
-		case !bytes.Equal(n.GetOptions(), r.Hash()):
-			advice = "resume it with its --prefix, --overwrite and --extend-ttl"
-		case r.At.IsZero() && n.GetInherited():
-			advice = "restored coordinators cannot know whether it has ended since. To resume it, give --at " + archive.FormatMoment(moment)
-		case !r.At.IsZero() && !moment.Equal(r.point.Moment):
-			advice = "resume it with --at " + archive.FormatMoment(moment)
-		}
-		if advice != "" {
-			return fmt.Errorf("a restore of these keys from the backup of %s is not finished: %s. Or forget it:\n%s",
-				archive.FormatMoment(moment), advice, abandonCommand(r.ToPrefix))
-		}
-		r.point, r.isResumed, r.firstPartition = earlier, true, int(n.GetDone())
-		r.Notify(fmt.Sprintf("resuming the restore of %s after %d of %d partitions", archive.FormatMoment(moment), n.GetDone(), n.GetPartitions()))
+	case n == nil && occupied && !r.Merge:
+		return r.occupiedError()
+	case n != nil && n.GetMomentUnixMillis() == 0 && occupied && r.At.IsZero():
+		return fmt.Errorf("a restore of these keys is not finished, and the coordinators do not know its backup: "+
+			"give its moment in --at. Or forget it:\n%s", abandonCommand(r.ToPrefix))
+	case n.GetMomentUnixMillis() == 0: // any note comes from the nodes, from a backup, or from a standby's source
 		return nil
 	}
-	if r.Merge {
-		return nil
+	moment := time.UnixMilli(n.GetMomentUnixMillis())
+	earlier, found, err := r.locateExactly(ctx, moment)
+	var advice string
+	switch {
+	case err != nil:
+		return err
+	case !found:
+		advice = fmt.Sprintf("%s does not have that backup. Give the target that has it", r.target)
+	case !bytes.Equal(n.GetOptions(), r.Hash()):
+		advice = "resume it with its --prefix, --overwrite and --extend-ttl"
+	case r.At.IsZero() && n.GetInherited():
+		advice = "restored coordinators cannot know whether it has ended since. To resume it, give --at " +
+			archive.FormatMoment(moment)
+	case !r.At.IsZero() && !moment.Equal(r.point.Moment):
+		advice = "resume it with --at " + archive.FormatMoment(moment)
 	}
-	return r.occupiedError()
+	if advice != "" {
+		return fmt.Errorf("a restore of these keys from the backup of %s is not finished: %s. Or forget it:\n%s",
+			archive.FormatMoment(moment), advice, abandonCommand(r.ToPrefix))
+	}
+	r.point, r.firstPartition = earlier, int(n.GetDone())
+	r.Notify(fmt.Sprintf("resuming the restore of %s after %d of %d partitions",
+		archive.FormatMoment(moment), n.GetDone(), n.GetPartitions()))
+	return nil
 }
 
 func abandonCommand(prefix []byte) string {

@@ -22,21 +22,25 @@ func (g *Gap) String() string {
 		archive.FormatMoment(g.From), archive.FormatMoment(g.To), g.To.Sub(g.From).Round(time.Second))
 }
 
-// checkGap warns if the point lies long before At, unless the keys provably had the same state at both times.
+// checkGap warns if the point lies long before At, unless the keys provably had the same state at both times. It
+// refuses to overwrite with such a point, whose values may be older than both those of At and the present ones.
 func (r *restoreRun) checkGap(ctx context.Context) error {
 	if r.NoKeys || r.At.Sub(r.dataMoment()) <= archive.MaxMomentSpacing {
 		return nil
 	}
-	accept := "omit --fail-on-gap" // the logs of a standby say nothing about the writes of its source
-	if r.sourceMillis == 0 {
+	exact := r.point.CutMoment()
+	if r.sourceMillis == 0 { // the logs of a standby say nothing about the writes of its source
 		if idle, err := r.provablyIdle(ctx); err != nil || idle {
 			return err
 		}
-		accept = "give --at " + archive.FormatMoment(r.point.Moment)
+		exact = r.point.Moment
 	}
 	r.gap = &Gap{From: r.dataMoment(), To: r.At.UTC()}
-	if r.FailOnGap {
-		return fmt.Errorf("%s. To accept that, %s", r.gap, accept)
+	switch {
+	case r.FailOnGap && r.sourceMillis != 0:
+		return fmt.Errorf("%s. To accept that, omit --fail-on-gap", r.gap)
+	case r.FailOnGap, r.Overwrite && !r.At.Equal(exact):
+		return fmt.Errorf("%s. To accept that, give --at %s", r.gap, archive.FormatMoment(exact))
 	}
 	r.Notify("warning: " + r.gap.String())
 	return nil

@@ -9,7 +9,6 @@ import (
 	"math"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
@@ -29,8 +28,7 @@ const (
 type loader struct {
 	*restoreRun
 	totalKeys          int64
-	ttlExtensionMillis uint64       // added to every expiry
-	ownKept            atomic.Int64 // the gateways' own keys among result.Kept
+	ttlExtensionMillis uint64 // added to every expiry
 
 	mu            sync.Mutex
 	result        RestoreResult
@@ -49,14 +47,19 @@ func (r *restoreRun) loadKeys(ctx context.Context, counts []int64, result *Resto
 	}
 	for before := r.nodeStartIDs; ; {
 		l := r.newLoader(counts, result)
+		if r.claim.note.GetUnwritten() { // from now on, no failure may open the range
+			if err := r.reportProgress(ctx, r.firstPartition); err != nil {
+				return l.reportInterruption(ctx, err)
+			}
+		}
 		stop := l.startProgressReports(ctx)
 		err := l.restoreAll(ctx, counts)
 		stop()
+		if err == nil {
+			_, err = r.checkStillOwner(ctx)
+		}
 		if err != nil {
 			return l.reportInterruption(ctx, err)
-		}
-		if err := r.checkNoClientWrote(ctx, l.result.Kept-l.ownKept.Load()); err != nil {
-			return err
 		}
 		after := archive.FetchNodeStartIDs(ctx, r.cluster, r.RunOptions)
 		if !before.AllEnded(after) {
@@ -97,6 +100,10 @@ func (l *loader) restoreAll(ctx context.Context, counts []int64) error {
 func (l *loader) reportInterruption(ctx context.Context, err error) error {
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), progressReportInterval)
 	defer cancel()
+	if _, lost := l.checkStillOwner(last); errors.Is(lost, errRangeLost) {
+		return fmt.Errorf("%w\nThis run has written at least %d keys, and has not completed the restore",
+			lost, l.result.Written)
+	}
 	if l.reportProgress(last, l.firstUnrestored()) != nil {
 		l.Notify("the coordinators did not note the last progress: the next run repeats some keys")
 	}
@@ -105,7 +112,7 @@ func (l *loader) reportInterruption(ctx context.Context, err error) error {
 		at = ", with --at " + archive.FormatMoment(moment)
 	}
 	var closed string
-	if l.closingFence != 0 {
+	if l.claim.note.GetClosed() {
 		closed = "\nUntil then, its range stays closed to clients. To open it with the keys that it has, run:\n" +
 			abandonCommand(l.ToPrefix)
 	}
@@ -164,6 +171,9 @@ func (l *loader) restorePartitions(ctx context.Context, from, to int) error {
 				expired++
 				return nil
 			}
+			if l.staysClosed(rec.Key) {
+				return nil
+			}
 			rec, err := archive.CloneRecord(rec) // with a prefix, each key of a batch may be of another page
 			if err != nil || !l.DryRun && l.pendingTrees.addIfHead(rec, from) {
 				return err
@@ -209,31 +219,14 @@ func (l *loader) rewriteKeyAndExpiry(rec *record) bool {
 	return a.ExpiresUnixMillis > uint64(time.Now().UnixMilli())
 }
 
-// send writes a batch. The gateways' own keys get a request of their own, because a range that counts as empty may have
-// them, and an answer does not say which keys existed.
+// send writes a batch.
 func (l *loader) send(ctx context.Context, batch []*record) error {
-	count := func(keys, existed int64) {
+	return l.sendUntilAccepted(ctx, batch, l.DryRun, func(keys, existed int64) {
 		if l.Overwrite {
 			l.addToResult(RestoreResult{Written: keys, Replaced: existed})
 		} else {
 			l.addToResult(RestoreResult{Written: keys - existed, Kept: existed})
 		}
-	}
-	var own []*record
-	ofUsers := batch[:0]
-	for _, rec := range batch {
-		if string(rec.Key) >= ownkeys.RangeStart && string(rec.Key) < ownkeys.RangeEnd {
-			own = append(own, rec)
-		} else {
-			ofUsers = append(ofUsers, rec)
-		}
-	}
-	if err := l.sendUntilAccepted(ctx, ofUsers, l.DryRun, count); err != nil {
-		return err
-	}
-	return l.sendUntilAccepted(ctx, own, l.DryRun, func(keys, existed int64) {
-		count(keys, existed)
-		l.ownKept.Add(existed)
 	})
 }
 
@@ -257,7 +250,10 @@ func (l *loader) sendMissing(ctx context.Context, batch []*record) error {
 // sendUntilAccepted sends records until none is postponed. It calls accepted after each answer.
 func (l *loader) sendUntilAccepted(ctx context.Context, batch []*record, dryRun bool, accepted func(keys, existed int64)) error {
 	for len(batch) > 0 {
-		resp, err := l.cluster.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: l.clusterID, Records: batch, Overwrite: l.Overwrite, DryRun: dryRun})
+		resp, err := l.cluster.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{
+			ClusterId: l.clusterID, Records: batch, Overwrite: l.Overwrite, DryRun: dryRun,
+			Fence: l.claim.note.GetFence(),
+		})
 		if err != nil {
 			return err
 		}

@@ -14,8 +14,7 @@ import (
 // pinBackup keeps the backup from being pruned: with a note for runs that ask this cluster, and with a pin for all others. A
 // restore may have only the right to read the target, so it continues without the pin.
 func (r *restoreRun) pinBackup(ctx context.Context) error {
-	r.pinned = true // also if the answer is lost
-	if err := r.beginNote(ctx); err != nil {
+	if err := r.claimRange(ctx); err != nil {
 		return err
 	}
 	own := archive.Pin{Moment: r.manifest.Moment.UnixMilli(), StartMillis: time.Now().UnixMilli(), ClusterHash: archive.ShortHash(r.clusterID), PrefixHash: archive.ShortHash(string(r.ToPrefix))}
@@ -34,10 +33,10 @@ func (r *restoreRun) pinBackup(ctx context.Context) error {
 	return nil
 }
 
-// unpinBackup reverses pinBackup, which opens the range.
-func (r *restoreRun) unpinBackup(ctx context.Context) error {
+// unpinBackup reverses pinBackup, which opens the range, except for some prefixes.
+func (r *restoreRun) unpinBackup(ctx context.Context, keepClosed [][]byte) error {
 	req := r.progressRequest(len(r.manifest.Partitions))
-	req.Forget = true
+	req.Forget, req.KeepClosed = true, keepClosed
 	notes, err := r.cluster.UpdateNotes(ctx, req)
 	if err != nil {
 		return err
@@ -47,20 +46,26 @@ func (r *restoreRun) unpinBackup(ctx context.Context) error {
 			r.Notify(fmt.Sprintf("pruning may spare this backup for some days: %v", err))
 		}
 	}
-	if r.closingFence != 0 {
+	if r.claim.note.GetClosed() {
 		awaitOpen(ctx, r.cluster, r.ToPrefix, notes.GetFence(), r.Notify)
 	}
 	return nil
 }
 
-// unpinAfterFailure removes the pin of a run that has written nothing, also after an interruption.
+// unpinAfterFailure removes the pin of a run that has written nothing, also after an interruption. If an earlier
+// run has written keys, their range stays closed.
 func (r *restoreRun) unpinAfterFailure(ctx context.Context) {
-	if !r.pinned || r.isResumed {
+	if r.claim.holder == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), archive.CoordinatorTimeout)
 	defer cancel()
-	if err := r.unpinBackup(ctx); err != nil {
+	own, err := r.checkStillOwner(ctx) // the answer to the claim may have been lost
+	if err == nil && r.isUnwritten(own) {
+		r.claim.note = own
+		err = r.unpinBackup(ctx, nil)
+	}
+	if err != nil && !errors.Is(err, errRangeLost) {
 		r.Notify(fmt.Sprintf("this restore may count as not finished, and keep its range closed, until "+
 			"'kring restore --abandon': %v", err))
 	}
@@ -75,6 +80,7 @@ func (r *restoreRun) progressRequest(done int) *kringv1.NoteBackupRequest {
 	return &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{
 		ToPrefix: r.ToPrefix, Options: r.Hash(), MomentUnixMillis: r.point.Moment.UnixMilli(),
 		Done: uint32(done), Partitions: uint32(len(r.manifest.Partitions)),
+		Holder: r.claim.holder, Fence: r.claim.note.GetFence(),
 	}}
 }
 

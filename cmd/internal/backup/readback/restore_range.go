@@ -1,18 +1,26 @@
 package readback
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"fmt"
-	"slices"
+	"math/rand/v2"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/internal/clusterlevel"
+	"github.com/kringdb/kring/internal/role/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// A restore that is no merge closes its range to clients (package restoring). The coordinators close it when they store
-// the note of the restore, and open it when they remove that note.
+// A run claims its range with its first note, and releases it by removing that note. Package restoring has the rules.
+// A run that resumes a restore takes the range over, because it cannot know whether the earlier run has ended. Every
+// other run is refused.
+
+// maxClaimAttempts bounds the claims that fail because restores of other ranges have changed the fence.
+const maxClaimAttempts = 32
+
+var errRangeLost = errors.New("another run has taken over the range of this restore, or an operator has abandoned " +
+	"it: see 'kring status'")
 
 // Cluster is what a restore needs of a cluster. rest.BackupClient implements it.
 type Cluster interface {
@@ -21,54 +29,93 @@ type Cluster interface {
 	HasKeysAfterFence(ctx context.Context, prefix []byte, fence uint64) (bool, error)
 }
 
-// mustStartEmpty reports whether this run has found its range empty, and relies on that. A resumed restore keeps its
-// range as it is, because it may have begun as a merge.
-func (r *restoreRun) mustStartEmpty() bool { return !r.Merge && !r.isResumed }
+// rangeClaim is a run's right to its range.
+type rangeClaim struct {
+	holder   uint64               // the random ID of the run; 0: it has sent no claim
+	notes    *kringv1.BackupNotes // the coordinators' answer before the claim, or that to the claim
+	note     *kringv1.RestoreNote // as the claim has stored it; nil: that is not known
+	wasEmpty bool                 // the range had no keys before the claim
+}
 
-// checkNoOverlap refuses a range that overlaps the closed range of another restore, which would keep the keys of this
-// one in place of its own.
-func (r *restoreRun) checkNoOverlap(notes *kringv1.BackupNotes) error {
+// noteOf returns the note of a range, or nil.
+func noteOf(notes *kringv1.BackupNotes, prefix []byte) *kringv1.RestoreNote {
 	for _, n := range notes.GetRestores() {
-		other := n.GetToPrefix()
-		overlaps := bytes.HasPrefix(other, r.ToPrefix) != bytes.HasPrefix(r.ToPrefix, other) // equal ranges resume
-		if n.GetClosed() && overlaps && !r.DryRun {
-			return fmt.Errorf("the restore of the keys%s is not finished, and its range overlaps this one: "+
-				"complete it, or forget it:\n%s", describePrefix(other), abandonCommand(other))
+		if string(n.GetToPrefix()) == string(prefix) {
+			return n
 		}
 	}
 	return nil
 }
 
-// beginNote stores the first note of this run, which closes the range if it must start empty.
-func (r *restoreRun) beginNote(ctx context.Context) error {
-	req := r.progressRequest(r.firstPartition)
-	req.CloseRange = r.mustStartEmpty()
-	notes, err := r.cluster.UpdateNotes(ctx, req)
-	if err != nil {
-		return err
-	}
-	if r.isClosedIn(notes) {
-		r.closingFence = notes.GetFence()
-	} else if req.CloseRange {
-		r.Notify(fmt.Sprintf("below cluster level %d, the range stays open to clients: the restore fails if they "+
-			"write one of its keys first", clusterlevel.ClosedRanges))
+// checkNoOverlap names an unfinished restore whose range overlaps this one. The coordinators would refuse the claim.
+func (r *restoreRun) checkNoOverlap(notes *kringv1.BackupNotes) error {
+	for _, n := range notes.GetRestores() {
+		other, own := string(n.GetToPrefix()), string(r.ToPrefix)
+		if other != own && restoring.Overlap(other, own) { // equal ranges resume
+			return fmt.Errorf("the restore of the keys%s is not finished, and its range overlaps this one: "+
+				"complete it, or forget it:\n%s", describePrefix(n.GetToPrefix()), abandonCommand(n.GetToPrefix()))
+		}
 	}
 	return nil
 }
 
-func (r *restoreRun) isClosedIn(notes *kringv1.BackupNotes) bool {
-	return slices.ContainsFunc(notes.GetRestores(), func(n *kringv1.RestoreNote) bool {
-		return n.GetClosed() && bytes.Equal(n.GetToPrefix(), r.ToPrefix)
-	})
+// claimRange makes this run the owner of its range, unless its note has changed since the run has read it. A range with
+// keys stays as open or closed as it is, because the restore may have begun as a merge.
+func (r *restoreRun) claimRange(ctx context.Context) (err error) {
+	c := &r.claim
+	c.holder = rand.Uint64() | 1
+	before := noteOf(c.notes, r.ToPrefix)
+	for range maxClaimAttempts {
+		req := r.progressRequest(r.firstPartition)
+		req.Claim, req.CloseRange = new(c.notes.GetFence()), !r.Merge && c.wasEmpty
+		if c.notes, err = r.cluster.UpdateNotes(ctx, req); err != nil {
+			return err
+		}
+		switch now := noteOf(c.notes, r.ToPrefix); {
+		case c.holds(c.notes, now):
+			c.note = now
+			return nil
+		case (now == nil) != (before == nil) || now.GetHolder() != before.GetHolder():
+			return errors.New("another restore of these keys has just begun or ended: see 'kring status'")
+		}
+	}
+	return errors.New("too many restores begin at once: run the command again")
 }
 
-// awaitClosed returns when no client can reach the range any more. Only then is it certain that the range is empty.
-func (r *restoreRun) awaitClosed(ctx context.Context) error {
-	if r.closingFence == 0 {
+// holds reports whether a note, which may be nil, is that of this claim. At a lower level, no note names its run.
+func (c *rangeClaim) holds(notes *kringv1.BackupNotes, n *kringv1.RestoreNote) bool {
+	if notes.GetLevel() < clusterlevel.RestoreOwners || c.note != nil && c.note.GetFence() == 0 {
+		return n.GetFence() == 0 && (n.GetClosed() || !c.note.GetClosed())
+	}
+	return n.GetHolder() == c.holder || c.note != nil && n.GetFence() == c.note.GetFence()
+}
+
+// checkStillOwner returns the note of this run, or errRangeLost.
+func (r *restoreRun) checkStillOwner(ctx context.Context) (*kringv1.RestoreNote, error) {
+	notes, err := r.cluster.UpdateNotes(ctx, &kringv1.NoteBackupRequest{})
+	if err != nil {
+		return nil, err
+	}
+	if n := noteOf(notes, r.ToPrefix); r.claim.holds(notes, n) {
+		return n, nil
+	}
+	return nil, errRangeLost
+}
+
+// isUnwritten reports whether no run has written into the range of this run's note.
+func (r *restoreRun) isUnwritten(own *kringv1.RestoreNote) bool {
+	return own.GetUnwritten() || own.GetFence() == 0 && !r.isResumed
+}
+
+// awaitClaim returns when the writes of earlier owners have ended, and those of clients if the range is closed. Only
+// then is it certain that the range is empty. A merge keeps what it finds, so it need not wait.
+func (r *restoreRun) awaitClaim(ctx context.Context) error {
+	replacesAsOwner := r.Overwrite && r.claim.note.GetFence() != 0
+	if !r.claim.note.GetClosed() && !replacesAsOwner {
 		return nil
 	}
-	occupied, err := r.cluster.HasKeysAfterFence(ctx, r.ToPrefix, r.closingFence)
-	if err == nil && occupied && r.mustStartEmpty() {
+	occupied, err := r.cluster.HasKeysAfterFence(ctx, r.ToPrefix, r.claim.notes.GetFence())
+	if err == nil && occupied && !r.Merge && r.isUnwritten(r.claim.note) {
 		return r.occupiedError()
 	}
 	return err
@@ -86,20 +133,4 @@ func awaitOpen(ctx context.Context, c Cluster, prefix []byte, fence uint64, noti
 	if _, err := c.HasKeysAfterFence(ctx, prefix, fence); err != nil {
 		notify(fmt.Sprintf("some nodes may not have opened the range to clients yet: %v", err))
 	}
-}
-
-// checkNoClientWrote covers a range that should have been closed and was not: the cluster's level is too low, or an
-// operator has abandoned this restore. kept is the number of users' keys that existed when their turn came.
-func (r *restoreRun) checkNoClientWrote(ctx context.Context, kept int64) error {
-	if !r.mustStartEmpty() || kept == 0 {
-		return nil
-	}
-	notes, err := r.cluster.UpdateNotes(ctx, &kringv1.NoteBackupRequest{})
-	if err != nil || r.isClosedIn(notes) { // a repeated request has met its own keys
-		return err
-	}
-	r.unpinAfterFailure(ctx) // otherwise the same command would resume, and accept those keys
-	return fmt.Errorf("%d keys of the backup existed when their turn came, so clients have probably written them "+
-		"during the restore. All other keys are restored. Stop the clients and repeat the command with --overwrite, "+
-		"or keep their values with --merge", kept)
 }

@@ -55,14 +55,17 @@ func (r *restoreRun) readSegments(ctx context.Context) (err error) {
 		r.Progress("reading the continuous backup", n.Moment-r.manifest.Moment.UnixMilli(), r.point.LastSegment.Moment-r.manifest.Moment.UnixMilli())
 		return nil
 	}
+	reading.onSettings = func(s *archive.SavedSettings) {
+		r.settings = r.settings.Then(s)
+		if s.HasLimits() {
+			r.limitsMoment = r.dataMoment()
+		}
+	}
 	if err := reading.run(ctx); err != nil {
 		return err
 	}
 	if last != r.point.LastSegment {
 		return archive.WithLastGoodMoment(archive.Damagef(r.point.LastSegment.String(), "it is missing"), reading.lastGoodMoment)
-	}
-	if r.settings != nil && len(reading.tokens.GetTokens()) > 0 { // the backup's list may have tokens that were revoked since
-		r.settings.Tokens, r.settings.Open = reading.tokens.GetTokens(), false
 	}
 	return nil
 }

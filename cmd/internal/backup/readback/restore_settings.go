@@ -13,23 +13,18 @@ import (
 	"github.com/kringdb/kring/ring/access"
 )
 
-// checkSettings returns the backup's settings. It returns an error if the requested ones cannot be restored.
-func (r *restoreRun) checkSettings(ctx context.Context, m *archive.Manifest) (*archive.SavedSettings, error) {
-	s, err := m.ReadSettings(r.SecretKeys)
-	switch {
-	case err != nil || !r.Settings && !r.Tokens:
-		return s, err
-	case s == nil:
-		return nil, fmt.Errorf("the backup of %s has no settings and tokens: omit --settings and --tokens, or select another one with --at",
-			archive.FormatMoment(m.Moment))
-	case r.Tokens && !m.HasTokens && !s.Open:
-		return nil, fmt.Errorf("the backup of %s has no tokens, because no administrator took it: omit --tokens. 'kring backup list' shows "+
-			"which backups have them, and --no-keys --tokens --at MOMENT restores them", archive.FormatMoment(m.Moment))
+// checkSettings returns an error if the point lacks the requested settings or tokens.
+func (r *restoreRun) checkSettings() error {
+	switch moment := archive.FormatMoment(r.point.Moment); {
+	case !r.Settings && !r.Tokens:
+	case !r.settings.HasLimits() && (r.Settings || !r.settings.HasTokens()):
+		return fmt.Errorf("the backup of %s has no settings and tokens: omit --settings and --tokens, or select "+
+			"another one with --at", moment)
+	case r.Tokens && !r.settings.HasTokens():
+		return fmt.Errorf("the backup of %s has no tokens, because no administrator took it: omit --tokens. 'kring "+
+			"backup list' shows which backups have them, and --no-keys --tokens --at MOMENT restores them", moment)
 	}
-	if _, err := r.Control.Tokens(ctx); err != nil {
-		return nil, fmt.Errorf("--settings and --tokens need an administrator: %w", err)
-	}
-	return s, nil
+	return nil
 }
 
 // restoreSettings restores what was requested of s, which may be nil. If the backup replaces a cluster, it also says what
@@ -43,7 +38,7 @@ func (r *restoreRun) restoreSettings(ctx context.Context, s *archive.SavedSettin
 		if err := r.restoreLimits(ctx, s, result); err != nil {
 			return err
 		}
-	case replaces && s == nil:
+	case replaces && !s.HasLimits() && !r.Tokens:
 		result.addNotRestored("settings and tokens: the backup has none")
 		return nil
 	case replaces && !r.NoKeys && len(s.DefaultTTLs) > 0:
@@ -102,7 +97,7 @@ func (r *restoreRun) restoreLimits(ctx context.Context, s *archive.SavedSettings
 			return err
 		}
 	}
-	result.Limits, result.LimitsMoment = true, r.manifest.Moment
+	result.Limits, result.LimitsMoment = true, r.limitsMoment
 	for _, setting := range []struct {
 		flag      string
 		then, now any
@@ -120,7 +115,7 @@ func (r *restoreRun) restoreLimits(ctx context.Context, s *archive.SavedSettings
 }
 
 // restoreTokens adds the tokens whose names are free. So it never locks out the administrator who runs it. It never gives
-// everybody the rights of an administrator either.
+// everybody the rights of an administrator either, nor revives a token that the target shows as revoked.
 func (r *restoreRun) restoreTokens(ctx context.Context, tokens []*kringv1.Token, result *RestoreResult) error {
 	list, err := r.Control.Tokens(ctx)
 	if err != nil {
@@ -137,6 +132,9 @@ func (r *restoreRun) restoreTokens(ctx context.Context, tokens []*kringv1.Token,
 			result.addNotRestored("the token %s: this cluster has another one of that name", t.GetName())
 			continue
 		case i >= 0:
+		case r.revoked[t.GetName()]:
+			result.addNotRestored("the token %s: a later moment in the target shows that it was revoked", t.GetName())
+			continue
 		case isOpen(t):
 			result.addNotRestored("the token %s: it would allow everybody to do everything", t.GetName())
 			continue

@@ -9,7 +9,6 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 // FetchAheadBytes bounds the stored bytes of the segments that wait for their turn.
@@ -29,8 +28,8 @@ type segmentReader struct {
 // decodedSegment is a segment that was read.
 type decodedSegment struct {
 	archive.SegmentHeader
-	pages  []archive.LogPage
-	tokens *kringv1.AccessList
+	pages    []archive.LogPage
+	settings *archive.SavedSettings // nil: unchanged
 }
 
 // read passes each segment to visit, with its place in names. If a segment cannot be read, it returns that one with the error.
@@ -87,7 +86,7 @@ func (r *segmentReader) fetchRestAndDecode(ctx context.Context, n archive.Segmen
 	}
 	unpack := r.base.Unpacker(r.SecretKeys)
 	if l.pages, err = s.Pages(unpack, len(r.base.Partitions)); err == nil {
-		l.tokens, err = s.ReadTokens(unpack)
+		l.settings, err = s.ReadSettings(unpack, archive.TimeFromMillis(n.Moment))
 	}
 	return l, err
 }

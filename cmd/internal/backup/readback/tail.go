@@ -120,29 +120,35 @@ func (t *Tail) readNewest(ctx context.Context, sizes archive.Listing) (*archive.
 }
 
 // CheckNoNewerBackup returns an error if a plain backup has newer keys than the end of the continuous backup. No
-// segment leads to those keys. It covers the backups that the last call of Base has seen.
-func (t *Tail) CheckNoNewerBackup(ctx context.Context) error {
+// segment leads to those keys. If a later backup has the same keys, it returns the settings of that one. It covers the
+// backups that the last call of Base has seen.
+func (t *Tail) CheckNoNewerBackup(ctx context.Context) (*archive.SavedSettings, error) {
 	if !t.hasLaterBackups {
-		return nil
+		return nil, nil
 	}
 	c, err := archive.ReadCatalog(ctx, t.target, t.RunOptions, time.Time{})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	ch, _ := c.LastChain()
-	if ch.Base == nil || ch.Base == c.LastBackup() {
-		return nil
+	last := c.LastBackup()
+	if ch.Base == nil || ch.Base == last {
+		return nil, nil
 	}
 	end, err := c.NewestPoint(ctx, ch)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	order, err := c.Compare(ctx, end, c.LastBackup())
+	order, err := c.Compare(ctx, end, last)
+	hasSameKeys := err == nil && order == 0 && last.Manifest != nil
+	if hasSameKeys && last.Moment.After(end.Moment) {
+		return last.Manifest.ReadSettings(t.SecretKeys)
+	}
 	if order >= 0 && !errors.Is(err, archive.ErrAmbiguous) {
-		return err
+		return nil, err
 	}
-	return fmt.Errorf("the continuous backup in %s ends at %s, and does not reach the keys of the backup of %s",
-		t.target, archive.FormatMoment(end.Moment), archive.FormatMoment(c.LastBackup().Moment))
+	return nil, fmt.Errorf("the continuous backup in %s ends at %s, and does not reach the keys of the backup of %s",
+		t.target, archive.FormatMoment(end.Moment), archive.FormatMoment(last.Moment))
 }
 
 // rangesFrom returns the folders from one on, up to the end of its period.

@@ -1,7 +1,6 @@
 package readback
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
-	"github.com/kringdb/kring/gateway/api"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -26,10 +24,9 @@ type Base struct {
 	Position       *SegmentPosition // where its segments begin
 	Partitions     int
 	HighestVersion uint64
-	SeqFloorSum    uint64              // see LoadedBackup
-	Tokens         *kringv1.AccessList // nil: it has none, because no administrator took it
+	SeqFloorSum    uint64                 // see LoadedBackup
+	Settings       *archive.SavedSettings // nil: it has none
 	TokensStale    bool
-	DefaultTTLs    []api.DefaultTTL // as of BackupMoment
 	// Open checks the backup's files. walk passes each key of a partition to visit, which may keep it. It is safe for concurrent use.
 	Open func(ctx context.Context) (walk Walk, err error)
 
@@ -77,17 +74,11 @@ func (t *Tail) Base(ctx context.Context, wanted, minMoment time.Time) (*Base, er
 		r.spool, r.largePageSlots = b.spool, semaphore.NewWeighted(1)
 		return r.walkCloned, nil
 	}
-	settings, err := m.ReadSettings(t.SecretKeys)
-	if err != nil {
+	var err error
+	if b.Settings, err = m.ReadSettings(t.SecretKeys); err != nil {
 		return nil, err
 	}
-	if settings != nil {
-		b.DefaultTTLs = settings.DefaultTTLs
-	}
-	if b.Tokens, err = m.SavedTokens(t.SecretKeys); err != nil {
-		return nil, err
-	}
-	b.TokensStale = b.Tokens == nil
+	b.TokensStale = !b.Settings.HasTokens()
 	if b.Moment.Before(minMoment) {
 		if err := t.extendBase(ctx, b, m, minMoment); err != nil {
 			return nil, errors.Join(err, b.Close())
@@ -129,7 +120,8 @@ func (t *Tail) extendBase(ctx context.Context, b *Base, m *archive.Manifest, min
 		return err
 	}
 	err = t.followUntil(ctx, &from, minMoment, func(s *Step) error {
-		b.Tokens, b.TokensStale, b.HighestVersion = cmp.Or(s.Tokens, b.Tokens), s.TokensStale, max(b.HighestVersion, s.HighestVersion)
+		b.Settings, b.TokensStale = b.Settings.Then(s.Settings), s.TokensStale
+		b.HighestVersion = max(b.HighestVersion, s.HighestVersion)
 		for _, rec := range s.Records {
 			if err := b.spool.add(uint32(ring.PartitionOf(rec.Key, uint32(b.Partitions))), rec); err != nil {
 				return err

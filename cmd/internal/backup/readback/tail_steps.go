@@ -17,7 +17,7 @@ import (
 // ends at ReaderState.Applying.
 type Step struct {
 	Records        []*kringv1.BackupRecord // the last one of each key
-	Tokens         *kringv1.AccessList     // nil: they have not changed
+	Settings       *archive.SavedSettings  // nil: they have not changed
 	HighestVersion uint64
 	TargetCut      *SegmentPosition // the reader has no change after this cut
 	// CompletesCut: the step leaves the reader exactly at that cut. Only then are the next fields set.
@@ -127,11 +127,11 @@ func (s *stepBuilder) addCuts(ctx context.Context, names []archive.SegmentName) 
 // TokensStale evaluates the tokens at a cut. If its segment does not say, the newest backup shows whether an
 // administrator runs the continuous backup.
 func (s *stepBuilder) tokensStale(l *decodedSegment) bool {
-	if l.TokenState != "" || l.tokens != nil {
+	if l.TokenState != "" || l.settings.HasTokens() {
 		return l.TokenState == archive.TokensStale
 	}
-	list, err := s.base.SavedTokens(s.SecretKeys)
-	return err != nil || list == nil
+	saved, err := s.base.ReadSettings(s.SecretKeys)
+	return err != nil || !saved.HasTokens()
 }
 
 // addSegment adds a segment to the next step. cut is the segment that completes its cut.
@@ -156,10 +156,8 @@ func (s *stepBuilder) addSegment(n, cut archive.SegmentName, l *decodedSegment) 
 	if passes {
 		s.maybeAppliedThrough = nil
 	}
-	if l.tokens != nil {
-		l.tokens.SourceUnixMillis = n.Moment
-	}
-	s.nextStep.Tokens, s.nextStep.TargetCut = cmp.Or(l.tokens, s.nextStep.Tokens), cmp.Or(s.maybeAppliedThrough, positionOf(cut))
+	s.nextStep.Settings = s.nextStep.Settings.Then(l.settings)
+	s.nextStep.TargetCut = cmp.Or(s.maybeAppliedThrough, positionOf(cut))
 	s.nextStep.CompletesCut, s.nextStep.Moment, s.nextStep.ReadOnly = !n.Partial && s.maybeAppliedThrough == nil, archive.DataMoment(archive.TimeFromMillis(n.Moment), l.Source), l.ReadOnly
 	s.nextStep.TokensStale = s.tokensStale(l)
 	s.verifiedThrough, s.hasSegment = archive.SegmentRange{Folder: n.Folder, Count: n.Number}, true

@@ -174,6 +174,9 @@ func describeContents(i *archive.Summary) (text string) {
 	if i.Tokens {
 		text += ", with tokens"
 	}
+	if i.Restoring {
+		text += ", except for the range of an unfinished restore"
+	}
 	if !i.Source.IsZero() {
 		text += ", of a standby with its source's keys of " + archive.FormatMoment(i.Source)
 	}

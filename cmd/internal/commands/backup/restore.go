@@ -26,11 +26,12 @@ refuses a range that has keys.
 
 After 'kring backup --continuous', --at selects any second. 'kring backup changes' finds the one before a mistake.
 The restore prints the moment that it has used. If that lies more than 3 s before --at, and keys may have changed in
-between, it warns. With --fail-on-gap, it fails instead, and writes nothing.
+between, it warns. With --overwrite or --fail-on-gap, it fails instead, and writes nothing.
 
 Unless the restore merges, clients cannot read or write its range until it is complete. After an interruption, the same
-command resumes, on any machine. Until then, 'kring status' shows the restore as not finished. To give it up, and open
-the range with the keys that it has, use --abandon.
+command resumes, on any machine, and stops the earlier run. Until then, 'kring status' shows the restore as not
+finished, and other restores of these keys are refused. To give it up, and open the range with the keys that it has,
+use --abandon.
 
 If the cluster is gone, restore into a new one with --tokens and --settings. Applications then keep their tokens, and the
 new cluster can continue the backups in TARGET.
@@ -205,11 +206,12 @@ func describeRestored(r *readback.RestoreResult, o *readback.RestoreOptions) str
 		}
 	}
 	if len(r.Tokens) > 0 {
-		text += "\ntokens: " + strings.Join(r.Tokens, ", ") + " (revoke again those that you revoked after the backup)"
+		text += "\ntokens: " + strings.Join(r.Tokens, ", ")
 	}
 	for _, omitted := range r.NotRestored {
 		text += "\nnot restored: " + output.Printable(omitted)
 	}
+	text += describeClosed(r.Closed)
 	if r.Continues {
 		text += fmt.Sprintf("\nthis cluster can continue the backups in %s; its first one is full", r.Target)
 	}
@@ -217,6 +219,15 @@ func describeRestored(r *readback.RestoreResult, o *readback.RestoreOptions) str
 		text += "\nthis is the last moment before a loss. When the cluster has all keys that it needs, " +
 			"let pruning and standbys continue. Standbys then delete the keys that the source lacks:\n" +
 			l.ReleaseCommand(r.Target)
+	}
+	return text
+}
+
+// describeClosed explains the prefixes that a restore or a promotion has left closed.
+func describeClosed(prefixes []string) (text string) {
+	for _, prefix := range prefixes {
+		text += fmt.Sprintf("\nclosed to clients: the keys with the prefix %q, whose own restore was not finished at "+
+			"that moment. Restore them with --prefix and the --at of that restore, or open them with --abandon", prefix)
 	}
 	return text
 }

@@ -75,9 +75,6 @@ func (f *keysRestoreFlags) runStandby(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
-		if f.abandon {
-			common.Notify("--abandon copies no default TTLs from the source: 'kring default-ttl set' adds them")
-		}
 		awaitTokens(ctx, cluster, common, result)
 		end()
 		return f.target.print(cmd.OutOrStdout(), result, describePromoted(result))
@@ -130,5 +127,5 @@ func describePromoted(r *standby.PromoteResult) string {
 	if !r.HasTokens {
 		text += "\nnot copied: the tokens, because no administrator has run the continuous backup"
 	}
-	return text + "\nstart a continuous backup of this cluster, into a target of its own"
+	return text + describeClosed(r.Closed) + "\nstart a continuous backup of this cluster, into a target of its own"
 }

@@ -3,28 +3,13 @@ package admin
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
 )
-
-func viewDefaultTTLs(rules ring.DefaultTTLs) api.DefaultTTLs {
-	all := api.DefaultTTLs{Rules: []api.DefaultTTL{}}
-	for r := range rules.All() {
-		v := api.DefaultTTL{TTL: api.NoTTL}
-		v.Prefix, v.PrefixBase64 = exchange.TextOrBase64([]byte(r.Prefix))
-		if r.Millis != 0 {
-			v.TTL = (time.Duration(r.Millis) * time.Millisecond).String()
-		}
-		all.Rules = append(all.Rules, v)
-	}
-	return all
-}
 
 func (a *Admin) listDefaultTTLs(x *exchange.Exchange, r *http.Request) error {
 	if _, err := exchange.ParseQuery(r.URL.RawQuery, "timeout"); err != nil {
@@ -34,7 +19,7 @@ func (a *Admin) listDefaultTTLs(x *exchange.Exchange, r *http.Request) error {
 	if table == nil {
 		return a.core.Client.NoTableError()
 	}
-	return x.SendJSON(viewDefaultTTLs(table.Settings.DefaultTTLs))
+	return x.SendJSON(api.DefaultTTLsOf(table.Settings.DefaultTTLs))
 }
 
 // changeDefaultTTL serves PUT and DELETE. Both may be repeated.
@@ -58,5 +43,5 @@ func (a *Admin) changeDefaultTTL(ctx context.Context, x *exchange.Exchange, q ex
 	if err != nil {
 		return err
 	}
-	return x.SendJSON(viewDefaultTTLs(ringpb.ToDefaultTTLs(resp.GetRules())))
+	return x.SendJSON(api.DefaultTTLsOf(ringpb.ToDefaultTTLs(resp.GetRules())))
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"bytes"
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 
@@ -10,16 +11,19 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/exportcut"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/clusterlevel"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
 )
 
-// A cut makes all writes of the cluster wait for a round trip. These limit the cuts that the tokens of applications
-// may request at one gateway.
+// These limit the cuts that delay writes, as far as the tokens of applications request them at one gateway.
 const (
 	exportCutsPerSecond = 5
 	exportCutBurst      = 20
@@ -56,13 +60,17 @@ func exportableRoute[T any, Request interface {
 		if err != nil {
 			return kverr.Newf(kverr.BadRequest, "%s must be a prefix in base64url", api.ExportPrefixHeader)
 		}
-		if len(prefix) == 0 {
+		_, isExport := r.Header[api.ExportPrefixHeader]
+		if !isExport || len(prefix) == 0 && r.URL.Path != api.BackupPositionsPath {
 			return backup(x, r)
 		}
 		scope := &prefixScope{
 			prefix: prefix, client: a.core.Client, cuts: cuts, storedOwners: map[tree.Name]treeOwner{},
 		}
 		authorize := func(h *access.Holder, _ Request) error { return h.List(prefix, nil, nil) }
+		if len(prefix) == 0 {
+			authorize = authorizeBackup
+		}
 		call := func(b client.Backups, ctx context.Context, req Request) (Response, error) {
 			return forExport(scope, ctx, b, req)
 		}
@@ -70,13 +78,62 @@ func exportableRoute[T any, Request interface {
 	}
 }
 
+// positions returns only what an export needs. The rest would tell of other keys, such as their closed ranges.
 func (s *prefixScope) positions(
 	ctx context.Context, b client.Backups, req *kringv1.BackupPositionsRequest,
 ) (*kringv1.BackupPositions, error) {
-	if req.GetExact() && s.cuts.Wait(ctx) != nil {
-		return nil, kverr.New(kverr.Busy, "too many exports end at once: try again")
+	at, err := s.fetchPositions(ctx, b, req.GetExact())
+	if err != nil {
+		return nil, err
 	}
-	return b.Positions(ctx, &kringv1.BackupPositionsRequest{Exact: req.GetExact()})
+	own := &kringv1.BackupPositions{ClusterId: at.ClusterId, UnixMillis: at.UnixMillis}
+	if at.Standby != nil {
+		own.Standby = &kringv1.StandbyCut{SourceUnixMillis: at.Standby.GetSourceUnixMillis()}
+	}
+	if restoring.ClosesPrefix(ring.Fence{Restoring: string(at.GetRestoring())}, string(s.prefix)) {
+		own.Restoring = []byte(restoring.Set("", restoring.Range{Prefix: string(s.prefix)}))
+	}
+	tagged := ring.PartitionOf(s.prefix, uint32(len(at.GetPartitions())))
+	for id, p := range at.GetPartitions() {
+		if s.hasOnePartition() && ring.PartitionID(id) != tagged {
+			p = nil
+		}
+		own.Partitions = append(own.Partitions, &kringv1.BackupPosition{
+			Partition: uint32(id), Seq: p.GetSeq(), Epoch: p.GetEpoch(), SeqFloor: p.GetSeqFloor(),
+		})
+	}
+	return own, nil
+}
+
+// hasOnePartition reports whether the prefix has a whole hash tag.
+func (s *prefixScope) hasOnePartition() bool { return len(ring.HashedPart(s.prefix)) < len(s.prefix) }
+
+// fetchPositions holds the writes of the cluster only if nothing else gives a moment. A standby has no writers but its
+// applier, and only that kind of cut names a moment of its source.
+func (s *prefixScope) fetchPositions(
+	ctx context.Context, b client.Backups, exact bool,
+) (*kringv1.BackupPositions, error) {
+	isStandby := s.client.Fence().Standby()
+	if !exact || s.hasOnePartition() && !isStandby { // each position of one log is a moment
+		return b.Positions(ctx, &kringv1.BackupPositionsRequest{Prefix: s.prefix})
+	}
+	if t := s.client.Table(); t != nil && t.Settings.Level >= clusterlevel.RestoreOwners && !isStandby {
+		cutter := exportcut.Cutter{Cluster: b, Prefix: s.prefix, AdmitPause: s.admitDelay}
+		if at, err := cutter.Take(ctx); !errors.Is(err, exportcut.ErrNoQuietInstant) {
+			return at, err
+		}
+	}
+	if err := s.admitDelay(ctx); err != nil {
+		return nil, err
+	}
+	return b.Positions(ctx, &kringv1.BackupPositionsRequest{Exact: true})
+}
+
+func (s *prefixScope) admitDelay(ctx context.Context) error {
+	if s.cuts.Wait(ctx) != nil {
+		return kverr.New(kverr.Busy, "too many exports end at once: try again")
+	}
+	return nil
 }
 
 // readLogs returns the changes of the keys in the scope, and of the pages of their collections.

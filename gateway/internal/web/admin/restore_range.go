@@ -44,7 +44,7 @@ func (a *Admin) checkRange(
 // firstKey returns the first key of a range, or "".
 func (a *Admin) firstKey(ctx context.Context, r client.Range) (string, error) {
 	r.Limit = 1
-	for item, err := range a.core.Client.Scan(restoring.WithPass(ctx), r) {
+	for item, err := range a.core.Client.Scan(restoring.WithPass(ctx, 0), r) {
 		return string(item.Key), err
 	}
 	return "", nil

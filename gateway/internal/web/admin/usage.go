@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/role/restoring"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -50,6 +51,10 @@ func (a *Admin) getUsage(x *exchange.Exchange, r *http.Request) error {
 	}
 	if table := a.core.Client.Table(); table == nil || !table.Formed() {
 		return a.core.Client.NoTableError()
+	}
+	fence := a.core.Client.Fence()
+	if slices.ContainsFunc(within, func(p []byte) bool { return restoring.ClosesPrefix(fence, string(p)) }) {
+		return restoring.ErrClosed
 	}
 	place, err := x.AwaitBudget(a.usageSlots, x.Caller, 1)
 	if err != nil {
