@@ -173,7 +173,7 @@ func (s backupServer) takenPositions(req *kringv1.GetPositionsRequest) (*kringv1
 			return nil, kverr.ToGRPC(kverr.Newf(kverr.Unavailable, "a transaction of partition %d is not complete", p.Partition))
 		}
 		at := s.PositionAt(p, p.Taken)
-		at.Unsettled = p.FirstUnsettled
+		at.Unsettled = p.FirstUnconfirmed
 		resp.Partitions = append(resp.Partitions, at)
 	}
 	return resp, nil

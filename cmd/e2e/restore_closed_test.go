@@ -87,7 +87,7 @@ func TestRestoreClosesItsRange(t *testing.T) {
 	cut, err := o.rest[0].ExportClient(callWithin, []byte("users/")).Positions(ctx, true)
 	require.NoError(t, err)
 	own := &kringv1.BackupPositions{ClusterId: cut.ClusterId, UnixMillis: cut.UnixMillis, Partitions: cut.Partitions}
-	require.True(t, proto.Equal(own, cut), "an export holds no writes, and sees nothing of other ranges: %v", cut)
+	require.True(t, proto.Equal(own, cut), "an export sees nothing of other ranges: %v", cut)
 	o.fails(t, "is not finished", "restore", dir, "--prefix", "user/", "--to-prefix", "old/")
 	require.NoError(t, redis.Incr(ctx, "users/counter").Err())
 	o.ok(t, "ls", "users/")

@@ -69,7 +69,8 @@ func updateRestores(
 // addMissingNotes gives each range a note, so that an operator can see, complete and abandon its restore.
 func addMissingNotes(notes []*kringv1.RestoreNote, ranges string, now int64) []*kringv1.RestoreNote {
 	for r := range restoring.Ranges(ranges) {
-		if !slices.ContainsFunc(notes, func(n *kringv1.RestoreNote) bool { return string(n.GetToPrefix()) == r.Prefix }) {
+		hasPrefix := func(n *kringv1.RestoreNote) bool { return string(n.GetToPrefix()) == r.Prefix }
+		if !slices.ContainsFunc(notes, hasPrefix) {
 			notes = append(notes, &kringv1.RestoreNote{
 				ToPrefix: []byte(r.Prefix), NotedUnixMillis: now, Closed: !r.Open, Fence: r.Owner,
 			})

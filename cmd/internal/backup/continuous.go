@@ -232,7 +232,8 @@ func (r *continuousRun) run(ctx context.Context) error {
 		began := time.Now()
 		group, period := errgroup.WithContext(ctx)
 		for _, loop := range []func(context.Context) error{
-			r.cutLoop, r.readLoop, r.writeLoop, r.backupLoop, r.auditLoop, r.reportLoop, r.settingsLoop, r.idleMarkerLoop,
+			r.cutLoop, r.readLoop, r.writeLoop, r.backupLoop, r.auditLoop, r.reportLoop, r.settingsLoop,
+			r.idleMarkerLoop,
 		} {
 			group.Go(func() error { return loop(period) })
 		}

@@ -88,8 +88,8 @@ func (r *continuousRun) readSettings(
 	return tokensErr, limitsErr
 }
 
-// fenceToSave returns the fence that the segment of a cut names. A planned switch relies on that segment, so it must also have the
-// tokens of this moment. If they cannot be read, a later cut names the fence.
+// fenceToSave returns the fence that the segment of a cut names. A planned switch relies on that segment, so it must
+// also have the tokens of this moment. If they cannot be read, a later cut names the fence.
 func (r *continuousRun) fenceToSave(ctx context.Context, c *pendingCut) uint64 {
 	fence := c.GetReadOnlyFence()
 	if fence == 0 || fence == r.cursor.fence {

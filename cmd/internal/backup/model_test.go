@@ -324,7 +324,8 @@ func (m *model) Positions(_ context.Context, exact bool) (*kringv1.BackupPositio
 	}
 	at := &kringv1.BackupPositions{ClusterId: m.id, UnixMillis: m.millis}
 	for prefix, n := range m.notes {
-		at.Restoring = []byte(restoring.Set(string(at.Restoring), restoring.Range{Prefix: prefix, Open: !n.GetClosed()}))
+		r := restoring.Range{Prefix: prefix, Open: !n.GetClosed()}
+		at.Restoring = []byte(restoring.Set(string(at.Restoring), r))
 	}
 	if m.defaultTTLs != nil {
 		at.DefaultTtls, at.Revision = m.defaultTTLs, new(uint64(1))

@@ -81,8 +81,8 @@ func (o *owned) HasKeysAfterFence(ctx context.Context, prefix []byte, _ uint64) 
 	return o.HasKeys(ctx, prefix)
 }
 
-// rivals is a cluster into which several operators restore at once, over a bad network.
-type rivals struct {
+// contested is a cluster into which several operators restore at once, over a bad network.
+type contested struct {
 	*owned
 	t       *testing.T
 	running sync.WaitGroup
@@ -91,18 +91,18 @@ type rivals struct {
 	faulty  bool
 }
 
-func (w *rivals) roll(n int) int {
+func (w *contested) roll(n int) int {
 	w.stepMu.Lock()
 	defer w.stepMu.Unlock()
 	return w.dice.IntN(n)
 }
 
 // delay returns a time that no other goroutine is likely to wait for, so that a seed has one order of events.
-func (w *rivals) delay(most time.Duration) time.Duration { return time.Duration(w.roll(int(most))) }
+func (w *contested) delay(most time.Duration) time.Duration { return time.Duration(w.roll(int(most))) }
 
 // restoreProcess is the connection of one run.
 type restoreProcess struct {
-	*rivals
+	*contested
 	options readback.RestoreOptions
 	day     string
 	holder  uint64
@@ -167,7 +167,7 @@ func (p *restoreProcess) HasKeysAfterFence(ctx context.Context, prefix []byte, f
 }
 
 // write is a client's write, or its deletion of all keys that no restore owns.
-func (w *rivals) write(deletes bool) {
+func (w *contested) write(deletes bool) {
 	w.stepMu.Lock()
 	defer w.stepMu.Unlock()
 	f := w.fence()
@@ -189,8 +189,8 @@ func (w *rivals) write(deletes bool) {
 }
 
 // restore reports whether a run has succeeded. Its range must then have had the keys of its backup.
-func (w *rivals) restore(ctx context.Context, from *memory, want map[string]string, p restoreProcess) bool {
-	p.rivals = w
+func (w *contested) restore(ctx context.Context, from *memory, want map[string]string, p restoreProcess) bool {
+	p.contested = w
 	_, err := readback.Restore(ctx, &p, from, p.options)
 	if want = below(want, string(p.options.Prefix)); err == nil && !maps.Equal(want, p.asOwner) {
 		w.t.Errorf("the restore of %q from %s has succeeded with %v", p.options.Prefix, p.day, p.asOwner)
@@ -218,16 +218,16 @@ func TestOverlappingStalledAndRepeatedRestoresNeverMix(t *testing.T) {
 	succeeded := 0
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { succeeded += simulateRivals(t, seed, targets, want) })
+			synctest.Test(t, func(t *testing.T) { succeeded += simulateRestores(t, seed, targets, want) })
 		})
 	}
 	require.Greater(t, succeeded, 60)
 }
 
-func simulateRivals(
+func simulateRestores(
 	t *testing.T, seed uint64, targets map[string]*memory, want map[string]map[string]string,
 ) (successes int) {
-	w := &rivals{owned: newOwned(t, seed), t: t, dice: rand.New(rand.NewPCG(seed, 2)), faulty: true}
+	w := &contested{owned: newOwned(t, seed), t: t, dice: rand.New(rand.NewPCG(seed, 2)), faulty: true}
 	runs := []restoreProcess{}
 	for range 25 {
 		p := restoreProcess{options: restoringAll(), day: []string{"monday", "tuesday"}[w.roll(2)]}

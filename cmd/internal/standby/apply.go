@@ -106,8 +106,8 @@ func (a *applier) applyStep(ctx context.Context, s *readback.Step) error {
 	return a.mirrorClosedRanges(ctx)
 }
 
-// applyRecords takes over the settings, and writes some records of a step. It first records how far the step reaches, so that a
-// later process knows which keys may have changed.
+// applyRecords takes over the settings, and writes some records of a step. It first records how far the step
+// reaches, so that a later process knows which keys may have changed.
 func (a *applier) applyRecords(ctx context.Context, s *readback.Step, records []*record) error {
 	if records = slices.DeleteFunc(records, isExcludedKey); len(records) == 0 && s.Settings == nil {
 		return nil

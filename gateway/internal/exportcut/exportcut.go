@@ -138,7 +138,7 @@ func (c *Cutter) mayHaveChanged(ctx context.Context, first, last *kringv1.Backup
 		case from.GetSeqFloor() != to.GetSeqFloor() || from.GetSeq() > to.GetSeq():
 			return true, nil
 		case from.GetSeq() < to.GetSeq():
-			r := &kringv1.LogRange{Partition: uint32(id), Since: from.GetSeq(), Until: to.GetSeq(), MarkSeq: from.GetSeq()}
+			r := &kringv1.LogRange{Partition: uint32(id), Since: from.Seq, Until: to.Seq, MarkSeq: from.Seq}
 			req.Ranges, ranges[r.Partition] = append(req.Ranges, r), r
 		}
 	}

@@ -87,7 +87,8 @@ func (m *model) ReadLogs(_ context.Context, req *kringv1.ReadLogsRequest) (*krin
 	r := req.Ranges[m.random.IntN(len(req.Ranges))]
 	entry := &kringv1.BackupRecord{Key: []byte(m.logs[r.Partition][r.Since])}
 	records, err := (&kringv1.BackupRecords{Records: []*kringv1.BackupRecord{entry}}).MarshalVT()
-	return &kringv1.LogPages{Pages: []*kringv1.LogPage{{Partition: r.Partition, Seq: r.Since + 1, Records: records}}}, err
+	page := &kringv1.LogPage{Partition: r.Partition, Seq: r.Since + 1, Records: records}
+	return &kringv1.LogPages{Pages: []*kringv1.LogPage{page}}, err
 }
 
 func (m *model) PauseWrites(_ context.Context, req *kringv1.HoldWritesRequest) error {

@@ -66,7 +66,8 @@ func TestPauseDelaysOnlyTheWritesToItsPrefix(t *testing.T) {
 		g.Set(ring.Fence{}, ring.Fence{})
 		require.NoError(t, g.Pause(1, []byte("a"), time.Second))
 		require.Equal(t, errPaused, admit(g, a))
-		require.Equal(t, errPaused, admit(g, &kringv1.Request{Key: b.Key, Parts: []*kringv1.Request_Part{{Key: a.Key}}}))
+		transaction := &kringv1.Request{Key: b.Key, Parts: []*kringv1.Request_Part{{Key: a.Key}}}
+		require.Equal(t, errPaused, admit(g, transaction))
 		require.Nil(t, admit(g, b))
 		require.Nil(t, g.CheckRanges(a, nil), "a read")
 		require.NoError(t, g.Pause(1, []byte("a"), 0))

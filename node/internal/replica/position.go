@@ -11,15 +11,16 @@ type Position struct {
 	Taken     uint64 // TakeApplies has returned the entries up to here; no later one is visible
 	Joiners   bool
 	// Unsettled means that Taken covers the decision of a transaction whose other partitions may lack their writes.
-	Unsettled      bool
-	FirstUnsettled uint64 // the entry of the first such decision
+	Unsettled bool
+	// FirstUnconfirmed is the entry of the first such decision whose writes another partition still lacks; 0: none.
+	FirstUnconfirmed uint64
 }
 
 func (p *partition) position() Position {
 	return Position{
 		Partition: p.id, Epoch: p.config.Epoch, SeqFloor: p.config.SeqFloor, Applied: p.applied, Taken: p.applying,
 		Joiners: len(p.config.Joining) > 0, Unsettled: !p.txnTable.SettledAt(p.applying),
-		FirstUnsettled: p.txnTable.FirstUnsettledAt(p.applying),
+		FirstUnconfirmed: p.txnTable.FirstUnconfirmedAt(p.applying),
 	}
 }
 

@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -230,15 +229,19 @@ func (t *Table) removeForgotten(seq uint64) {
 
 // SettledAt reports whether every decision up to entry seq is also forgotten up to there. Only then have all participants
 // written their keys for certain (rule 14). seq must not be below the last applied entry.
-func (t *Table) SettledAt(seq uint64) bool { return t.FirstUnsettledAt(seq) == 0 }
+func (t *Table) SettledAt(seq uint64) bool {
+	return !slices.ContainsFunc(t.runOrder, func(r *run) bool {
+		return r.state >= stateDecided && r.state != stateEnded && r.decideSeq <= seq && (r.forgetSeq == 0 || r.forgetSeq > seq)
+	})
+}
 
-// FirstUnsettledAt returns the entry of the first decision for which SettledAt is false, or 0.
-func (t *Table) FirstUnsettledAt(seq uint64) (first uint64) {
+// FirstUnconfirmedAt returns the first entry up to seq with a decision that a participant has not confirmed, or 0.
+// Unlike SettledAt, it does not wait for forgetDelay, and so speaks only of later positions of the participants.
+func (t *Table) FirstUnconfirmedAt(seq uint64) (first uint64) {
 	for _, r := range t.runOrder {
-		decided := r.state >= stateDecided && r.state != stateEnded && r.decideSeq <= seq
-		if decided && (r.forgetSeq == 0 || r.forgetSeq > seq) {
-			own := max(r.decideSeq, 1)
-			first = min(cmp.Or(first, own), own)
+		awaitsConfirm := r.state == stateDecided || r.state == stateCommitting
+		if awaitsConfirm && r.decideSeq <= seq && (first == 0 || r.decideSeq < first) {
+			first = r.decideSeq
 		}
 	}
 	return first

@@ -125,6 +125,17 @@ func TestLosingThePartitionReleasesItsShareOfTheLimits(t *testing.T) {
 	r.requireEmpty()
 }
 
+func TestFirstUnconfirmedDecision(t *testing.T) {
+	r := newRig(t)
+	home := r.of("A")
+	r.do("stall A", "T1: a=1 b=1", "stall B", "resume A")
+	require.Equal(t, home.applied, home.table.FirstUnconfirmedAt(home.applied))
+	require.Zero(t, home.table.FirstUnconfirmedAt(home.applied-1))
+	r.do("resume B")
+	require.Zero(t, home.table.FirstUnconfirmedAt(home.applied))
+	require.False(t, home.table.SettledAt(home.applied))
+}
+
 func TestPause(t *testing.T) {
 	r := newRig(t)
 	home := r.of("A")

@@ -18,7 +18,7 @@ type replay struct {
 	fromMillis     int64                                                      // skip the segments of earlier moments
 	isLastSegment  func(n archive.SegmentName) bool                           // reports that n is the last one to read; nil: read all
 	visit          func(n archive.SegmentName, pages []archive.LogPage) error // must not keep the pages
-	onSettings     func(*archive.SavedSettings)                               // gets those of each segment that has any; may be nil
+	onSettings     func(*archive.SavedSettings)                               // gets each change; may be nil
 
 	reader          segmentReader
 	lastGoodMoment  time.Time

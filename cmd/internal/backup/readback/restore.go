@@ -322,17 +322,19 @@ func (r *restoreRun) resume(ctx context.Context, notes *kringv1.BackupNotes) err
 		return err
 	}
 	occupied, err := r.cluster.HasKeys(ctx, r.ToPrefix)
-	n := noteOf(notes, r.ToPrefix)
+	n := findNote(notes, r.ToPrefix)
 	r.claim.wasEmpty, r.isResumed = !occupied, n != nil
+	lacksMoment := n.GetMomentUnixMillis() == 0 // any note comes from the nodes, a backup, or a standby's source
+	needsAt := n != nil && lacksMoment && occupied
 	switch {
 	case err != nil:
 		return err
 	case n == nil && occupied && !r.Merge:
 		return r.occupiedError()
-	case n != nil && n.GetMomentUnixMillis() == 0 && occupied && r.At.IsZero():
+	case needsAt && r.At.IsZero():
 		return fmt.Errorf("a restore of these keys is not finished, and the coordinators do not know its backup: "+
 			"give its moment in --at. Or forget it:\n%s", abandonCommand(r.ToPrefix))
-	case n.GetMomentUnixMillis() == 0: // any note comes from the nodes, from a backup, or from a standby's source
+	case lacksMoment:
 		return nil
 	}
 	moment := time.UnixMilli(n.GetMomentUnixMillis())

@@ -12,7 +12,7 @@ import (
 )
 
 // If a restore was not finished at the chosen moment, that moment has a part of its range, which no client has ever
-// seen. A later restore writes none of those keys, and leaves their range closed, so that an earlier moment can fill it.
+// seen. A later restore writes none of those keys, and leaves their range closed, for another moment to fill.
 
 // checkClosedRanges sets keptClosed. It refuses a range that it cannot keep closed, or that is all of the restore.
 func (r *restoreRun) checkClosedRanges() error {

@@ -37,8 +37,8 @@ type rangeClaim struct {
 	wasEmpty bool                 // the range had no keys before the claim
 }
 
-// noteOf returns the note of a range, or nil.
-func noteOf(notes *kringv1.BackupNotes, prefix []byte) *kringv1.RestoreNote {
+// findNote returns the note of a range, or nil.
+func findNote(notes *kringv1.BackupNotes, prefix []byte) *kringv1.RestoreNote {
 	for _, n := range notes.GetRestores() {
 		if string(n.GetToPrefix()) == string(prefix) {
 			return n
@@ -64,14 +64,14 @@ func (r *restoreRun) checkNoOverlap(notes *kringv1.BackupNotes) error {
 func (r *restoreRun) claimRange(ctx context.Context) (err error) {
 	c := &r.claim
 	c.holder = rand.Uint64() | 1
-	before := noteOf(c.notes, r.ToPrefix)
+	before := findNote(c.notes, r.ToPrefix)
 	for range maxClaimAttempts {
 		req := r.progressRequest(r.firstPartition)
 		req.Claim, req.CloseRange = new(c.notes.GetFence()), !r.Merge && c.wasEmpty
 		if c.notes, err = r.cluster.UpdateNotes(ctx, req); err != nil {
 			return err
 		}
-		switch now := noteOf(c.notes, r.ToPrefix); {
+		switch now := findNote(c.notes, r.ToPrefix); {
 		case c.holds(c.notes, now):
 			c.note = now
 			return nil
@@ -96,7 +96,7 @@ func (r *restoreRun) checkStillOwner(ctx context.Context) (*kringv1.RestoreNote,
 	if err != nil {
 		return nil, err
 	}
-	if n := noteOf(notes, r.ToPrefix); r.claim.holds(notes, n) {
+	if n := findNote(notes, r.ToPrefix); r.claim.holds(notes, n) {
 		return n, nil
 	}
 	return nil, errRangeLost
@@ -115,7 +115,8 @@ func (r *restoreRun) awaitClaim(ctx context.Context) error {
 		return nil
 	}
 	occupied, err := r.cluster.HasKeysAfterFence(ctx, r.ToPrefix, r.claim.notes.GetFence())
-	if err == nil && occupied && !r.Merge && r.isUnwritten(r.claim.note) {
+	mustBeEmpty := !r.Merge && r.isUnwritten(r.claim.note)
+	if err == nil && occupied && mustBeEmpty {
 		return r.occupiedError()
 	}
 	return err

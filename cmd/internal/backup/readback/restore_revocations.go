@@ -55,7 +55,8 @@ func (r *restoreRun) findRevokedTokens(ctx context.Context) (map[string]bool, er
 			problems = append(problems, b.Err)
 		default:
 			s, err := b.Manifest.ReadSettings(r.SecretKeys)
-			if problems = append(problems, err); err == nil {
+			problems = append(problems, err)
+			if err == nil {
 				v.observe(b.Cluster, s)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/records"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/role/restoring"
 )
 
 func TestRefusedRecordsAreNotStored(t *testing.T) {
@@ -23,6 +24,16 @@ func TestRefusedRecordsAreNotStored(t *testing.T) {
 	again, _, err = s.applyResults([]int{2, 3}, []api.BatchAnswer{{Line: 3}})
 	require.ErrorContains(t, err, "line 3 of 2")
 	require.Equal(t, []int{2, 3}, again, "an answer that makes no sense is no success")
+}
+
+func TestImportDoesNotWaitForAClosedRange(t *testing.T) {
+	for text, waits := range map[string]bool{restoring.ErrClosed.Message: false, "no primary": true} {
+		s := batchSender{records: []records.Record{{KeyHash: 1}}, stored: make([]bool, 1)}
+		failure := api.BatchAnswer{Line: 1, Code: "unavailable", Retryable: true, Error: text}
+		again, _, err := s.applyResults([]int{0}, []api.BatchAnswer{failure})
+		require.ErrorContains(t, err, text)
+		require.Equal(t, waits, len(again) > 0, text)
+	}
 }
 
 func TestKeySet(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/progress"
+	"github.com/kringdb/kring/internal/role/restoring"
 )
 
 // batchSender stores the records of one chunk. It repeats those that fail for a time, so that the records of one key still take
@@ -122,7 +123,7 @@ func (s *batchSender) applyResults(sent []int, failures []api.BatchAnswer) (agai
 			if _, known := unsure[s.records[at].KeyHash]; !known {
 				unsure[s.records[at].KeyHash] = at
 			}
-		} else if !a.Retryable {
+		} else if !a.Retryable || a.Error == restoring.ErrClosed.Message { // a restore may take hours
 			denied[at] = true
 			s.refusedCount++
 			if refused < 0 {
