@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
@@ -307,7 +308,8 @@ func (h *history) restore() {
 	o.At, o.Overwrite = h.taken[max(len(h.taken)-1-h.c.random.IntN(2), 0)].Moment, h.chance(2)
 	if note := h.c.notes["a/"]; note != nil {
 		o.At = time.Time{}
-		o.Overwrite = !slices.Equal(note.Options, (&readback.RestoreOptions{Prefix: o.Prefix}).Hash())
+		ofMerge := sha256.Sum256(append((&readback.RestoreOptions{Prefix: o.Prefix}).Hash(), h.c.id...))
+		o.Overwrite = !slices.Equal(note.Options, ofMerge[:])
 	}
 	if !o.At.IsZero() && len(h.saved) > 0 && h.chance(2) {
 		o.At = h.saved[len(h.saved)-1]

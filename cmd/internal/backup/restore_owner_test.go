@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
@@ -123,7 +124,7 @@ func call[T any](ctx context.Context, p *restoreProcess, effect func() (T, error
 	if !backoff.Sleep(ctx, wait) || p.faulty && fault >= 97 {
 		late := p.delay(10 * time.Second)
 		p.running.Go(func() {
-			time.Sleep(late)
+			backoff.Sleep(p.t.Context(), late)
 			_, _ = step() // the caller is gone
 		})
 		return none, errCut
@@ -248,7 +249,7 @@ func simulateRestores(
 				successes++
 			}
 		})
-		time.Sleep(w.delay(time.Second >> w.roll(6)))
+		backoff.Sleep(t.Context(), w.delay(time.Second>>w.roll(6)))
 		switch n := w.roll(10); {
 		case n < 5:
 			w.write(n > 0)
@@ -271,7 +272,12 @@ func simulateRestores(
 func TestSecondRestoreLeavesTheRangeOfARunningOneAlone(t *testing.T) {
 	monday, want := backUpDay(t, "monday", 0)
 	tuesday, _ := backUpDay(t, "tuesday", 86_400_000)
-	into, o := newOwned(t, 1), restoringAll()
+	other, sameMoment := newModel("other", 3, 1), newMemory()
+	other.put("b/2", "of another cluster")
+	moment := take(t, other, sameMoment).Moment
+	require.Contains(t, monday.files, archive.ManifestName(moment))
+	into, o, refused := newOwned(t, 1), restoringAll(), 0
+	o.Parallel = 1
 	mistyped := o
 	mistyped.Prefix = []byte("c/")
 	o.Progress = func(phase string, _, _ int64) {
@@ -280,7 +286,9 @@ func TestSecondRestoreLeavesTheRangeOfARunningOneAlone(t *testing.T) {
 		}
 		_, ofTuesday := readback.Restore(t.Context(), into, tuesday, restoringAll())
 		_, ofMistyped := readback.Restore(t.Context(), into, monday, mistyped)
-		for _, err := range []error{ofTuesday, ofMistyped} {
+		_, ofOther := readback.Restore(t.Context(), into, sameMoment, restoringAll())
+		for _, err := range []error{ofTuesday, ofMistyped, ofOther} {
+			refused++
 			if err == nil || !strings.Contains(err.Error(), "is not finished") || !restoring.ClosesAll(into.fence()) {
 				t.Errorf("a second restore has ended with %v", err)
 			}
@@ -289,4 +297,5 @@ func TestSecondRestoreLeavesTheRangeOfARunningOneAlone(t *testing.T) {
 	_, err := readback.Restore(t.Context(), into, monday, o)
 	require.NoError(t, err)
 	require.Equal(t, want, into.values())
+	require.Positive(t, refused)
 }

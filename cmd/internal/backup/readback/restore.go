@@ -339,14 +339,18 @@ func (r *restoreRun) resume(ctx context.Context, notes *kringv1.BackupNotes) err
 	}
 	moment := time.UnixMilli(n.GetMomentUnixMillis())
 	earlier, found, err := r.locateExactly(ctx, moment)
+	var backup *archive.Manifest
+	if found {
+		backup, err = archive.ReadManifest(ctx, r.target, archive.ManifestName(earlier.BackupMoment))
+	}
 	var advice string
 	switch {
 	case err != nil:
 		return err
 	case !found:
 		advice = fmt.Sprintf("%s does not have that backup. Give the target that has it", r.target)
-	case !bytes.Equal(n.GetOptions(), r.Hash()):
-		advice = "resume it with its --prefix, --overwrite and --extend-ttl"
+	case !bytes.Equal(n.GetOptions(), r.hashWithSource(backup)) && !bytes.Equal(n.GetOptions(), r.Hash()):
+		advice = "resume it with its target, --prefix, --overwrite and --extend-ttl"
 	case r.At.IsZero() && n.GetInherited():
 		advice = "restored coordinators cannot know whether it has ended since. To resume it, give --at " +
 			archive.FormatMoment(moment)
@@ -384,6 +388,13 @@ func (r *restoreRun) checkKey(rec *record) error {
 // Hash identifies the options that must stay the same when a restore resumes.
 func (o *RestoreOptions) Hash() []byte {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%x %t %t", o.Prefix, o.Overwrite, o.ExtendTTL))
+	return sum[:]
+}
+
+// hashWithSource is Hash, and also identifies the cluster of a backup, because the continuous backups of two clusters
+// have the same moments. The notes of 0.14.0 have only Hash.
+func (o *RestoreOptions) hashWithSource(backup *archive.Manifest) []byte {
+	sum := sha256.Sum256(append(o.Hash(), backup.Cluster...))
 	return sum[:]
 }
 

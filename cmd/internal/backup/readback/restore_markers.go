@@ -78,7 +78,7 @@ func (r *restoreRun) reportProgress(ctx context.Context, done int) error {
 
 func (r *restoreRun) progressRequest(done int) *kringv1.NoteBackupRequest {
 	return &kringv1.NoteBackupRequest{Restore: &kringv1.RestoreNote{
-		ToPrefix: r.ToPrefix, Options: r.Hash(), MomentUnixMillis: r.point.Moment.UnixMilli(),
+		ToPrefix: r.ToPrefix, Options: r.hashWithSource(r.manifest), MomentUnixMillis: r.point.Moment.UnixMilli(),
 		Done: uint32(done), Partitions: uint32(len(r.manifest.Partitions)),
 		Holder: r.claim.holder, Fence: r.claim.note.GetFence(),
 	}}
