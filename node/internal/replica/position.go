@@ -12,12 +12,15 @@ type Position struct {
 	Joiners   bool
 	// Unsettled means that Taken covers the decision of a transaction whose other partitions may lack their writes.
 	Unsettled bool
+	// FirstUnconfirmed is the entry of the first such decision whose writes another partition still lacks; 0: none.
+	FirstUnconfirmed uint64
 }
 
 func (p *partition) position() Position {
 	return Position{
 		Partition: p.id, Epoch: p.config.Epoch, SeqFloor: p.config.SeqFloor, Applied: p.applied, Taken: p.applying,
 		Joiners: len(p.config.Joining) > 0, Unsettled: !p.txnTable.SettledAt(p.applying),
+		FirstUnconfirmed: p.txnTable.FirstUnconfirmedAt(p.applying),
 	}
 }
 

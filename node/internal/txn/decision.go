@@ -234,3 +234,15 @@ func (t *Table) SettledAt(seq uint64) bool {
 		return r.state >= stateDecided && r.state != stateEnded && r.decideSeq <= seq && (r.forgetSeq == 0 || r.forgetSeq > seq)
 	})
 }
+
+// FirstUnconfirmedAt returns the first entry up to seq with a decision that a participant has not confirmed, or 0.
+// Unlike SettledAt, it does not wait for forgetDelay, and so speaks only of later positions of the participants.
+func (t *Table) FirstUnconfirmedAt(seq uint64) (first uint64) {
+	for _, r := range t.runOrder {
+		awaitsConfirm := r.state == stateDecided || r.state == stateCommitting
+		if awaitsConfirm && r.decideSeq <= seq && (first == 0 || r.decideSeq < first) {
+			first = r.decideSeq
+		}
+	}
+	return first
+}
