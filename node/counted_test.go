@@ -23,8 +23,10 @@ import (
 // exempt has the calls that add nothing to the load of a partition, by their reason.
 var exempt = map[string][]string{
 	"every copy has this work, so no handover moves it": {"Exchange"},
-	"the budget of moves limits it":                     {"Snapshot", "Snapshots", "ReadPage", "ReadLogs", "ReserveBytes", "GetDigest", "GetValue", "ReadRange"},
-	"an operator starts it, and it ends":                {"CountCopies", "GetUsage", "StartCheck", "GetCheck", "HoldWrites", "AwaitFence"},
+	"the budget of moves limits it": {"Snapshot", "Snapshots", "ReadPage", "ReadLogs", "ReserveBytes",
+		"GetDigest", "GetValue", "ReadRange"},
+	"an operator starts it, and it ends": {"CountCopies", "GetUsage", "StartCheck", "GetCheck", "HoldWrites",
+		"AwaitFence"},
 	"it reads no partition": {"GetBusy", "NoteBusy", "ReportCalls", "GetRecords",
 		"GetAccess", "GetPositions", "Echo", "GetDiagnosis"},
 	"the node behind the relay counts it": {"Connect"},

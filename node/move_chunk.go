@@ -21,9 +21,11 @@ type chunkReader struct {
 
 var chunkReaders = sync.Pool{New: func() any { return new(chunkReader) }}
 
-// fill puts the next items of a snapshot into chunk, about so many bytes, and adds them to sum. They are valid until the
-// next call.
-func (r *chunkReader) fill(chunk *kringv1.SnapshotChunk, from store.Snapshot, bytes int, sum *itemChecksum) (err error) {
+// fill puts the next items of a snapshot into chunk, about so many bytes, and adds them to sum. They are valid until
+// the next call.
+func (r *chunkReader) fill(
+	chunk *kringv1.SnapshotChunk, from store.Snapshot, bytes int, sum *itemChecksum,
+) (err error) {
 	r.buffer = slices.Grow(r.buffer, bytes)
 	clear(r.items) // large values lie outside the buffer
 	if r.items, chunk.Last, err = from.NextIn(r.items[:0], r.buffer[:bytes]); err != nil {

@@ -14,7 +14,8 @@ import (
 const moveConnIdleTimeout = 2 * time.Second
 
 // moveConnPool lets the next stream from a node use the connection of the last one. For small copies, a new connection
-// costs more than the data. A connection carries one stream at a time, so that it delays no other stream, entry or beacon.
+// costs more than the data. A connection carries one stream at a time, so that it delays no other stream, entry or
+// beacon.
 type moveConnPool struct {
 	dialOptions  func(...grpc.DialOption) []grpc.DialOption
 	networkMeter *flow.Meter // the whole node shares it

@@ -12,9 +12,9 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// snapshotReceiver receives the snapshots that the protocol requests, on a few streams at a time. It answers each request
-// exactly once, with Installed or InstallFailed. After a failure the protocol requests the snapshot again, and the next
-// attempt for that partition starts after a longer pause.
+// snapshotReceiver receives the snapshots that the protocol requests, on a few streams at a time. It answers each
+// request exactly once, with Installed or InstallFailed. After a failure the protocol requests the snapshot again, and
+// the next attempt for that partition starts after a longer pause.
 type snapshotReceiver struct {
 	node   *Node
 	wakeup chan struct{} // capacity 1: a request waits, or a slot is free
@@ -32,8 +32,8 @@ type snapshotReceiver struct {
 // snapshotSlots counts the running streams.
 type snapshotSlots struct{ total, rereplications int }
 
-// hasFree reports whether another stream may start. A re-replication waits only for others of its kind, because other moves
-// may be very slow.
+// hasFree reports whether another stream may start. A re-replication waits only for others of its kind, because other
+// moves may be very slow.
 func (s *snapshotSlots) hasFree(limit int, rereplication bool) bool {
 	return s.total < limit || rereplication && s.rereplications < limit
 }

@@ -174,7 +174,9 @@ type incomingSnapshot struct {
 const moveWindowBytes = 4 * budget.ChunkBytes
 
 func moveWindowOptions() []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(moveWindowBytes), grpc.WithStaticConnWindowSize(moveWindowBytes)}
+	return []grpc.DialOption{
+		grpc.WithStaticStreamWindowSize(moveWindowBytes), grpc.WithStaticConnWindowSize(moveWindowBytes),
+	}
 }
 
 // storeChunk stores the items of a chunk. After the last chunk, it checks that all have arrived.
@@ -196,8 +198,8 @@ func (in *incomingSnapshot) storeChunk(chunk *kringv1.SnapshotChunk) error {
 		}
 	}
 	if chunk.Last && (chunk.ItemsSent != in.checksum.count || chunk.Digest != in.checksum.digest.Sum64()) {
-		return kverr.Newf(kverr.Corrupt, "of partition %d %d items arrived with digest %x, %d were sent with %x", in.Partition,
-			in.checksum.count, in.checksum.digest.Sum64(), chunk.ItemsSent, chunk.Digest)
+		return kverr.Newf(kverr.Corrupt, "of partition %d %d items arrived with digest %x, %d were sent with %x",
+			in.Partition, in.checksum.count, in.checksum.digest.Sum64(), chunk.ItemsSent, chunk.Digest)
 	}
 	return nil
 }
@@ -219,12 +221,13 @@ func (in *incomingSnapshot) beginInstall(
 	return nil
 }
 
-// reportInstalled reports the complete snapshot to the protocol. The protocol switches to the new generation, or drops it in the
-// log.
+// reportInstalled reports the complete snapshot to the protocol. The protocol switches to the new generation, or drops
+// it in the log.
 func (in *incomingSnapshot) reportInstalled() {
 	installed := &replica.Installed{
 		Partition: in.Partition, Epoch: in.Epoch, Generation: in.install.Generation(),
-		Seq: in.header.Seq, SeqEpoch: ring.Epoch(in.header.SeqEpoch), HybridTime: in.header.HybridTime, Requests: in.header.Requests,
+		Seq: in.header.Seq, SeqEpoch: ring.Epoch(in.header.SeqEpoch), HybridTime: in.header.HybridTime,
+		Requests: in.header.Requests,
 	}
 	in.node.engine.step(installed)
 	if installed.Ignored {
@@ -247,7 +250,8 @@ func (in *incomingSnapshot) abort() {
 // discard deletes the data that was received.
 func (in *incomingSnapshot) discard() {
 	if err := in.install.Abort(); err != nil {
-		in.node.log.Warn("an unfinished snapshot could not be deleted; it is at the next start", "partition", in.Partition, "error", err)
+		in.node.log.Warn("an unfinished snapshot could not be deleted; it is at the next start",
+			"partition", in.Partition, "error", err)
 	}
 }
 

@@ -100,7 +100,8 @@ func TestStreamCarriesSeveralSnapshots(t *testing.T) {
 			await.Until(t, "the primary knows of the joiner", func() bool {
 				return source.node.engine.isPrimaryFor(p.ID, p.Epoch, ringpb.ToReplica(req.Replica))
 			})
-			req.Further = append(req.Further, &kringv1.SnapshotRequest_Further{Partition: uint32(p.ID), Epoch: uint64(p.Epoch)})
+			further := &kringv1.SnapshotRequest_Further{Partition: uint32(p.ID), Epoch: uint64(p.Epoch)}
+			req.Further = append(req.Further, further)
 		}
 	}
 	require.Greater(t, len(req.Further), 1)

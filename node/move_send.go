@@ -223,8 +223,8 @@ func (o *snapshotSender) send(id ring.PartitionID, snapshot store.Snapshot) (err
 		s.account.End(err == nil)
 	}()
 	header := &kringv1.SnapshotChunk{Header: &kringv1.SnapshotHeader{
-		Seq: snapshot.Seq(), SeqEpoch: uint64(snapshot.SeqEpoch()), HybridTime: snapshot.HybridTime(), Bytes: s.account.Size(),
-		Requests: n.engine.exportRequestIDs(id),
+		Seq: snapshot.Seq(), SeqEpoch: uint64(snapshot.SeqEpoch()), HybridTime: snapshot.HybridTime(),
+		Bytes: s.account.Size(), Requests: n.engine.exportRequestIDs(id),
 	}}
 	if err := o.sendNow(s, header); err != nil {
 		return err

@@ -66,7 +66,9 @@ func TestLimitsHoldMoves(t *testing.T) {
 	c.coordinator.limit(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1, Transfers: 1})
 	for _, other := range c.members {
 		if other != m {
-			await.Until(t, "the limits are known", func() bool { return other.node.moveBudget.MaxConcurrentStreams() == 1 })
+			await.Until(t, "the limits are known", func() bool {
+				return other.node.moveBudget.MaxConcurrentStreams() == 1
+			})
 		}
 	}
 	c.start(m)

@@ -121,8 +121,8 @@ func (d *diskInstall) CacheValues() {
 	d.cachesValues = true
 }
 
-// write calls f with the locks that a write needs. If f fails, so do all members, because the shared value file may lack
-// their values.
+// write calls f with the locks that a write needs. If f fails, so do all members, because the shared value file may
+// lack their values.
 func (d *diskInstall) write(f func() error) error {
 	if err := d.store.rlockIfOpen(); err != nil {
 		return err
@@ -216,7 +216,8 @@ func (d *diskInstall) batchBytes() int {
 	return int(min(installBatchBytes, d.store.options.MemTableBytes/32))
 }
 
-// finishTables completes the tables. It sorts an index that fits into one batch, and adds it to them, which saves a flush.
+// finishTables completes the tables. It sorts an index that fits into one batch, and adds it to them, which saves a
+// flush.
 func (d *diskInstall) finishTables() error {
 	b := d.indexBatch
 	if b == nil || d.indexCommitted {

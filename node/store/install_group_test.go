@@ -52,7 +52,8 @@ func addGroup(t *testing.T) *installGroup {
 		}
 		g.Append([]entry.Record{{Kind: entry.RecordOpen, Partition: p, Generation: install.Generation()}})
 		require.NoError(t, install.Add(storetest.Items(t, from, 1<<20)))
-		g.installs, g.flips, begin = append(g.installs, install), append(g.flips, storetest.Flip(p, install, from)), install.Also
+		g.installs, g.flips = append(g.installs, install), append(g.flips, storetest.Flip(p, install, from))
+		begin = install.Also
 		require.NoError(t, from.Close())
 	}
 	return g

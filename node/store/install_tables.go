@@ -90,7 +90,8 @@ func (w *tableWriter) openTable() error {
 	}
 	d.space.refresh()
 	w.paths = append(w.paths, path)
-	w.writer = sstable.NewWriter(newTableOutput(w, file), d.pebbleOptions.MakeWriterOptions(lowestLevel, d.db.TableFormat()))
+	options := d.pebbleOptions.MakeWriterOptions(lowestLevel, d.db.TableFormat())
+	w.writer = sstable.NewWriter(newTableOutput(w, file), options)
 	return nil
 }
 

@@ -37,7 +37,7 @@ type Install interface {
 	// keeps no reference to them. If an item is invalid, the error wraps ErrMalformed and the store is not affected.
 	// Any other error is the store's own. After an error, the caller must call Abort.
 	Add(items []Item) error
-	// CacheValues has Add put values into the unused part of the value cache, for a partition that this node will serve.
+	// CacheValues has Add put values into the unused part of the value cache, for a partition that the node will serve.
 	CacheValues()
 	// Also begins the install of another partition in the same group, once this one has all its items. A group shares
 	// its value files, its syncs and its ingestion, which cost more than the data of a small copy. After an error of

@@ -38,7 +38,8 @@ const (
 func (s *moveSlots) partsOf(p ring.PartitionID) uint32 {
 	r := s.input.Rebalance
 	bytes, measured := s.input.Measured[p]
-	if !measured || r.GetTransfersPerNode() < state.DefaultTransfersPerNode || r.GetTransfers() < state.DefaultTransfers {
+	lowered := r.GetTransfersPerNode() < state.DefaultTransfersPerNode || r.GetTransfers() < state.DefaultTransfers
+	if !measured || lowered {
 		return partsPerSlot
 	}
 	return uint32(min(bytes/bytesPerPart+1, partsPerSlot))

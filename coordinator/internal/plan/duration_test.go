@@ -17,13 +17,15 @@ func TestEstimateDuration(t *testing.T) {
 	moves := make([]Move, 100)
 	for i := range moves {
 		table.Partitions[i].Primary = ring.Replica{Node: []ring.NodeID{"n1", "n2"}[i%2], Store: 1}
-		moves[i] = Move{Partition: ring.PartitionID(i), To: ring.Replica{Node: "n3", Store: 1}, Bytes: 1<<20 - movecost.CopyCPUBytes}
+		to := ring.Replica{Node: "n3", Store: 1}
+		moves[i] = Move{Partition: ring.PartitionID(i), To: to, Bytes: 1<<20 - movecost.CopyCPUBytes}
 	}
 	m, share := NewMoves(), 1.0
 	shares := func(ring.NodeID) float64 { return share }
 	least := func(rate uint64, perNode, all uint32) time.Duration {
 		limits := &kringv1.Rebalance{NodeBytesPerSecond: rate, TransfersPerNode: perNode, Transfers: all}
-		return m.EstimateDuration(&Input{Table: table, Rebalance: limits}, moves, movecost.CopyCPUBytes, shares) - minReplanInterval
+		in := &Input{Table: table, Rebalance: limits}
+		return m.EstimateDuration(in, moves, movecost.CopyCPUBytes, shares) - minReplanInterval
 	}
 	require.Equal(t, 50*time.Second, least(1<<20, 10, 100), "two nodes send 50 MiB each")
 	require.Equal(t, 10*(2*idleBatchInterval+minSlotDuration), least(1<<40, 10, 100), "n3 receives ten times ten copies")

@@ -7,8 +7,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// minAgeToMeasure is the age from which the account includes what a snapshot keeps in the store's tables. Measuring that
-// costs more than sending a small copy.
+// minAgeToMeasure is the age from which the account includes what a snapshot keeps in the store's tables. Measuring
+// that costs more than sending a small copy.
 const minAgeToMeasure = 3 * time.Second
 
 // OutgoingSnapshot is a snapshot in the account of its joiner.

@@ -92,7 +92,8 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 				{3000, 20e6, ms, 60 * ms}, {2000, 200e6, 10 * ms, 30 * ms}, {4000, 500e6, ms / 10, 25 * ms},
 			} {
 				limits := volume.Limits{Operations: c.operations, Bytes: c.bytes, Latency: c.latency}
-				if c.latency > r.queue.depth.allowedLatency(previous) { // the queue accepts such a latency in steps, one for each drain
+				// The queue accepts such a latency in steps, one for each drain.
+				if c.latency > r.queue.depth.allowedLatency(previous) {
 					r.load(limits, load.callers, load.bytes, load.writers)
 				}
 				previous = c.latency

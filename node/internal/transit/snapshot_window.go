@@ -35,8 +35,8 @@ type sentBytes struct {
 	mark  flow.Mark
 }
 
-// NewSnapshotWindow returns the window of a new stream. roundTrip is the shortest one of its link, or 0. The stream's own
-// round trips include the queue of other streams, so each new one would make that queue longer.
+// NewSnapshotWindow returns the window of a new stream. roundTrip is the shortest one of its link, or 0. The stream's
+// own round trips include the queue of other streams, so each new one would make that queue longer.
 func NewSnapshotWindow(roundTrip time.Duration) *SnapshotWindow {
 	return &SnapshotWindow{
 		began: time.Now(), confirmed: make(chan struct{}, 1), roundTrip: roundTrip,
