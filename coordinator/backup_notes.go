@@ -93,7 +93,7 @@ func prepareRestoreNote(ctx context.Context, c *Coordinator, req *kringv1.NoteBa
 	}
 	outside := func(p []byte) bool { return !bytes.HasPrefix(p, r.GetToPrefix()) || len(p) > ring.MaxKeyBytes }
 	if kept := req.GetKeepClosed(); len(kept) > restoring.MaxKeptClosed || slices.ContainsFunc(kept, outside) {
-		return kverr.Newf(kverr.BadRequest, "at most %d parts of its own range may stay closed", restoring.MaxKeptClosed)
+		return kverr.Newf(kverr.BadRequest, "only %d parts of the range may stay closed", restoring.MaxKeptClosed)
 	}
 	old := restoring.Find(settings.Fence.Restoring, string(r.GetToPrefix()))
 	releases := req.GetForget() && (!old.Open || old.Owner != 0)
