@@ -52,6 +52,7 @@ func (m *costMeter) joinAndRemove(beside string) {
 func (m *costMeter) change(kind, node, beside string, receiver *server, begin func()) {
 	m.sleep(2 * store.DefaultRetainFor) // the sizes are measured, and the log is trimmed
 	before, written, moved := m.counters(), receiver.disk.writtenBytes.Load(), -1
+	syncs, files, decisions := receiver.disk.syncs.Load(), receiver.disk.createdFiles.Load(), m.history.decisions.Load()
 	begin()
 	for limit := time.Now().Add(recoveryTimeout); moved < 0 && time.Now().Before(limit); {
 		m.sleep(20 * time.Millisecond)
@@ -63,7 +64,17 @@ func (m *costMeter) change(kind, node, beside string, receiver *server, begin fu
 	}
 	m.check(progress, moved >= 0, "%s %s does not end", kind, node)
 	c := m.since(before)
+	messages := c[costMessages]
 	c[costMessages], c[costSeeks], c[costRead], c[costAllocated] = notMeasured, notMeasured, notMeasured, notMeasured
 	c[costWritten], c[costCopies] = float64(receiver.disk.writtenBytes.Load()-written), float64(moved)
 	m.record(kind+", "+beside, c)
+	if kind != "join" || beside != "beside writes" {
+		return
+	}
+	perCopy := func(total int64) float64 { return float64(total) / float64(moved) }
+	c = unmeasuredCosts()
+	c[costSyncs], c[costMessages] = perCopy(receiver.disk.syncs.Load()-syncs), perCopy(int64(messages))
+	c[costFiles] = perCopy(receiver.disk.createdFiles.Load() - files)
+	c[costDecisions] = perCopy(m.history.decisions.Load() - decisions)
+	m.record("a copy of that join", c)
 }

@@ -143,6 +143,7 @@ func (m *costMeter) since(before costs) costs {
 		c[i] -= before[i]
 	}
 	c[costRoundTrips], c[costSyncs], c[costCopies] = notMeasured, notMeasured, notMeasured
+	c[costFiles], c[costDecisions] = notMeasured, notMeasured
 	return c
 }
 

@@ -33,6 +33,8 @@ const (
 	costWritten
 	costAllocated
 	costCopies
+	costFiles
+	costDecisions
 	costColumns
 )
 
@@ -42,6 +44,7 @@ var columns = [costColumns]struct {
 }{
 	{"trips", 0.04}, {"syncs", 0.04}, {"ms", 0.25}, {"messages", 0.25}, {"network", 0.15},
 	{"seeks", 0.25}, {"read", 0.25}, {"written", 0.2}, {"allocated", 0.25}, {"copies", 0.02},
+	{"files", 0.25}, {"decisions", 0.25},
 }
 
 // costs has a figure for each column.
@@ -147,7 +150,7 @@ func formatCosts(rows []costRow, recorded map[string][]string) string {
 	var text strings.Builder
 	line := func(name string, cell func(column int) string) {
 		fmt.Fprintf(&text, "%-44s", name)
-		for column, width := range [costColumns]int{5, 5, 6, 8, 9, 6, 9, 9, 10, 6} {
+		for column, width := range [costColumns]int{5, 5, 6, 8, 9, 6, 9, 9, 10, 6, 5, 9} {
 			fmt.Fprintf(&text, " %*s", width, cell(column))
 		}
 		text.WriteByte('\n')
@@ -190,9 +193,9 @@ func costsAgree(recorded, measured string, tolerance float64) bool {
 }
 
 func TestToleranceOfCosts(t *testing.T) {
-	recorded := map[string][]string{"a row": strings.Fields("2 1 100 100 100 - 0 ? 7 500")}
+	recorded := map[string][]string{"a row": strings.Fields("2 1 100 100 100 - 0 ? 7 500 - -")}
 	measured := []costRow{{"a row", costs{2.5, 1, 124, 126, 80, 5, 1, 123456, notMeasured, 512}}}
-	assert.Equal(t, strings.Fields("2.5 1 100 126 80 - 1 123000 - 512"),
+	assert.Equal(t, strings.Fields("2.5 1 100 126 80 - 1 123000 - 512 - -"),
 		parseCosts(formatCosts(measured, recorded))["a row"])
 	assert.True(t, costsAgree("<100", "40", 0.25))
 	assert.False(t, costsAgree("<100", "101", 0.25))

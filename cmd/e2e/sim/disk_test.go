@@ -40,6 +40,7 @@ type disk struct {
 	volume       volume.Volume
 
 	readBytes, writtenBytes atomic.Int64 // see countingFS
+	syncs, createdFiles     atomic.Int64
 }
 
 // before is called for each operation of p on its disk. It delays the operation, and returns its error.
@@ -49,6 +50,7 @@ func (p *process) before(isSync bool) error {
 	if p.dead.Load() {
 		<-time.After(10 * syncTakes) // Pebble repeats a failed flush without a pause
 	} else if isSync {
+		d.syncs.Add(1)
 		<-time.After(syncTakes + time.Duration(d.slowBy.Load()))
 		for d.hangs.Load() && !p.dead.Load() {
 			<-time.After(50 * time.Millisecond)
@@ -74,6 +76,9 @@ func (p *process) nodeFiles(memory *vfs.MemFS) vfs.FS {
 		}
 		if err := p.before(op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData); err != nil {
 			return err
+		}
+		if op.Kind == errorfs.OpCreate {
+			p.machine.disk.createdFiles.Add(1)
 		}
 		if op.Kind == errorfs.OpFileReadAt && strings.Contains(op.Path, "/data/") {
 			<-time.After(time.Duration(p.machine.disk.readsSlowBy.Load()))

@@ -26,6 +26,7 @@ type history struct {
 	resetsUntil atomic.Int64 // Unix nanoseconds: after that
 	stalled     atomic.Int64 // Unix nanoseconds: when a partition last waited for restartedWaits. Its watches keep their position meanwhile
 	installs    atomic.Int64 // installed snapshots
+	decisions   atomic.Int64 // changes of partitions
 
 	mu   sync.Mutex
 	lost map[string]map[string]time.Time // keyed by partition and node

@@ -76,6 +76,7 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 			h.history.recordLoss(h.member, a.Value.String())
 		}
 		if r.Message == "partitions changed" && a.Key == "version" {
+			h.history.decisions.Add(1)
 			h.unseen.decidedAt.Store(a.Value.Uint64(), time.Now())
 		}
 		return true
