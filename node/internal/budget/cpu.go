@@ -65,7 +65,7 @@ func (w *Work) Do(f func() error) error {
 }
 
 // Yield pauses after the work on a chunk until moves are within their share of the CPU time, if there are clients.
-// A move that hurries is exempt from that share.
+// A move that hurries is exempt from its sender's share.
 func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, w Work) {
 	cost := moveCostFactor * w.CPUTime
 	b.workNanos.Add(int64(w.Took))
@@ -77,11 +77,15 @@ func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, w Work) {
 	if b.IsRereplication(id) {
 		job, turn = pacer.Rereplication, b.rereplicationPause
 	}
+	hurries := b.hurries(id)
+	if hurries {
+		turn = make(chan struct{}, 1) // it must not wait for the pause of another stream
+	}
 	select {
 	case <-ctx.Done():
 	case turn <- struct{}{}:
 		earliest := time.Now().Add(minPause)
-		b.pacer.PauseAfter(ctx, job, cost, pacer.UrgentIf(b.hurries(id)))
+		b.pacer.PauseAfter(ctx, job, cost, pacer.UrgentIf(hurries))
 		backoff.Sleep(ctx, time.Until(earliest))
 		<-turn
 	}

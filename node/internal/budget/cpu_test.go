@@ -72,6 +72,20 @@ func TestMovesGetTheirShareOfTheQuota(t *testing.T) {
 	}
 }
 
+func TestMoveThatHurriesWaitsForNoOtherStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := besideClients(0.1, 1)
+		var other sync.WaitGroup
+		other.Go(func() { b.Yield(t.Context(), 0, Work{CPUTime: time.Second}) })
+		synctest.Wait()
+		began := time.Now()
+		b.Yield(t.Context(), hurried, Work{CPUTime: time.Millisecond})
+		require.Equal(t, minPause, time.Since(began))
+		other.Wait()
+		require.Greater(t, time.Since(began), 100*minPause, "the other stream was pausing")
+	})
+}
+
 func TestWaitsAreNoWork(t *testing.T) {
 	var waits, works Work
 	require.NoError(t, waits.Do(func() error {
