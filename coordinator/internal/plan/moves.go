@@ -183,11 +183,13 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	}
 	m.clientFigures.refresh(now)
 	m.lastThrottleUpdate, m.bottleneck = now, m.findBottleneck(now)
-	m.hasClients = !settings.GetGuard().GetOff() && m.clientLoad(now) >= minClientLoad
+	load := m.clientLoad(now) // a load near the bound must not switch the limits on and off
+	m.hasClients = !settings.GetGuard().GetOff() && (load >= minClientLoad || m.hasClients && load >= minClientLoad/2)
 	m.moving = now.Sub(m.lastMoveReport) < moveIdleTimeout
 	in := throttleInput{now: now, moving: m.moving}
 	if p99 := time.Duration(settings.GetGuard().GetP99Micros()) * time.Microsecond; p99 > 0 && m.hasClients {
 		in.threshold, in.latencySinceStep = p99, m.clientLatency.summarize(m.throttle.stepEffectiveAt(), now)
+		in.recentRequests = m.clientLatency.summarize(time.Time{}, now).requests
 		in.usedShare = m.bytesPerSender(now) / float64(settings.GetNodeBytesPerSecond())
 	}
 	if m.urgency > urgencyNormal {

@@ -39,6 +39,7 @@ type throttleInput struct {
 	threshold        time.Duration  // 0: there is none, or there are no clients
 	moving           bool           // moves are in progress
 	usedShare        float64        // the share that the senders have reached; 0: unknown
+	recentRequests   uint64         // requests answered in the last latencyWindow
 	latencySinceStep latencySummary // requests answered since throttle.stepEffectiveAt
 }
 
@@ -58,7 +59,8 @@ func (t *throttle) update(in throttleInput) {
 		*t = throttle{rateShare: throttleInitialShare, lastStep: in.now}
 	}
 	t.threshold = in.threshold
-	if in.now.Sub(t.lastStep) < throttleStepInterval {
+	stalled := in.latencySinceStep.requests == 0 && in.recentRequests > 0 // no answer is no sign of a low latency
+	if stalled || in.now.Sub(t.lastStep) < throttleStepInterval {
 		return
 	}
 	t.lastStep = in.now

@@ -182,3 +182,15 @@ func TestThrottleSeesLoadWithoutLatency(t *testing.T) {
 		require.Equal(t, movesSettings().GetNodeBytesPerSecond(), m.Limits(source).GetBytesPerSecond())
 	}
 }
+
+// Clients that get no answer report no latency. Clients that only watch never report one, and must not stop the moves.
+func TestThrottleHoldsWhileClientsAreStalled(t *testing.T) {
+	for recentRequests, want := range map[uint64]float64{100: throttleInitialShare, 0: 2 * throttleInitialShare} {
+		var th throttle
+		in := throttleInput{now: time.Unix(1, 0), threshold: time.Second, moving: true, recentRequests: recentRequests}
+		th.update(in)
+		in.now = in.now.Add(throttleStepInterval)
+		th.update(in)
+		require.InDelta(t, want, th.rateShare, 0, "after %d recent requests", recentRequests)
+	}
+}
