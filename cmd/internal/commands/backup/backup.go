@@ -35,7 +35,7 @@ writes. If it cannot, its exit code is not 0.
 
 A token needs --read ''. With an administrator's token, the backup also has the cluster's tokens. S3 credentials come
 from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws and AWS_PROFILE. The limits of 'kring rebalance' apply:
-the backup slows down when client latency rises.
+with --guard-p99, the backup slows down when client latency rises.
 
   kring backup              all keys at one moment, for 'kring restore'
   kring export              keys as JSON for other programs

@@ -25,7 +25,7 @@ copies with other replicas. Clients may write meanwhile. Nodes also do this auto
 A node that finds damage fetches the damaged piece from other replicas, and continues to serve. If that fails, or if copies
 differ, 'kring status' shows it.
 
-The check reads at the rate of moves ('kring rebalance'), and slows down if client latency rises. It resumes after a
+The check reads at the rate of moves ('kring rebalance'), and leaves most CPU time to clients. It resumes after a
 restart. --wait shows the progress until the end; if you interrupt it, the check continues. With --wait, the exit code is
 1 if copies differ, if damage cannot be repaired, or if some data was not checked.`
 
