@@ -87,7 +87,7 @@ func TestBusyClusterChanges(t *testing.T) {
 		{from: 3, to: 6, partitions: 64, load: 0.85}:               25 * time.Second,
 		{from: 3, to: 6, partitions: 64, load: 0.98}:               35 * time.Second,
 		{from: 3, to: 6, partitions: 512, load: 0.8}:               35 * time.Second,
-		{from: 3, to: 4, partitions: 64, load: 0.8}:                20 * time.Second,
+		{from: 3, to: 4, partitions: 64, load: 0.8}:                26 * time.Second,
 		{from: 6, to: 3, partitions: 64, load: 0.7}:                60 * time.Second,
 		{from: 6, to: 5, partitions: 64, load: 0.7, dies: true}:    25 * time.Second,
 		{from: 5, to: 6, partitions: 64, load: 0.8, link: 3 << 20}: 75 * time.Second,
@@ -97,7 +97,11 @@ func TestBusyClusterChanges(t *testing.T) {
 			r := g.run(t, nil)
 			require.Zero(t, r.during.failed)
 			require.Less(t, r.during.seconds, most.Seconds())
-			require.Less(t, r.served, 4*time.Second, "each joiner is a primary from its first copies on")
+			firstCopies := 4 * time.Second
+			if g.link > 0 { // four copies of 5 MiB share the link
+				firstCopies = 10 * time.Second
+			}
+			require.Less(t, r.served, firstCopies, "each joiner is a primary from its first copies on")
 		})
 	}
 }

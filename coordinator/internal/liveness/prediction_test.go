@@ -86,7 +86,8 @@ func TestPredictionsHold(t *testing.T) {
 		assert.EqualValues(t, moved, ended.GetMoved().GetCopies(), "%s: the report", name)
 		require.InDelta(t, float64(told.GetCopies())*w.capacity.copyBytes, told.GetBytes(), 0, name)
 		require.LessOrEqual(t, int(cmd.GetOperation().GetMinimum().GetCopies()), moved, "%s: the minimum is a bound", name)
-		assert.True(t, ratio > 1.0/3 && ratio < 3, name)
+		isBrief := max(took, float64(told.GetDurationMillis())/1000) < 5 // then one more plan can double the time
+		assert.True(t, isBrief || ratio > 1.0/3 && ratio < 3, name)
 		if ratio < 0.5 || ratio > 2 {
 			wrong++
 		}
