@@ -22,6 +22,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/admin"
 	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/internal/freeport"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
@@ -339,7 +340,7 @@ func TestDamagedWhenTheNodeIsMade(t *testing.T) {
 		member: m, registry: admin.NewRegistry(), diskTimeout: time.Minute,
 	}
 	require.NoError(t, n.openDisk())
-	n.disk = storetest.Rotten{Store: n.disk}
+	n.disk, m.gossip = storetest.Rotten{Store: n.disk}, new(gossip.Gossip)
 	listener, err := net.Listen("tcp", loopback)
 	require.NoError(t, err)
 	n.address = listener.Addr().String()

@@ -196,7 +196,7 @@ func TestNodesThatDoNotExistYet(t *testing.T) {
 	statetest.Refused(t, kverr.BadRequest, err)
 }
 
-func TestAddedNodesAreJudgedByTheirOwnJoins(t *testing.T) {
+func TestPreviewOfAddedNodesCoversOnlyTheirJoins(t *testing.T) {
 	add := &kringv1.Operation{Kind: state.OpRebalance, Add: 1}
 	t.Run("beside a replacement that waits", func(t *testing.T) {
 		w := newWorld(t, plain(3))

@@ -9,8 +9,8 @@ import (
 // A node is idle while it serves fewer than minBusyRequests in requestsWindow. Gateways and monitors send a few all the time.
 const minBusyRequests, requestsWindow = 3, 200 * time.Millisecond
 
-// maxWindowStretch bounds the factor of window.
-const maxWindowStretch = 10
+// maxWindowFactor bounds the factor of window.
+const maxWindowFactor = 10
 
 // window returns the time in which an idle node serves fewer than minBusyRequests. A CPU quota stretches it, because a
 // saturated node with a part of a core answers in bursts. If it seemed idle between them, its background work would
@@ -18,7 +18,7 @@ const maxWindowStretch = 10
 func (p *Pacer) window() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return time.Duration(float64(requestsWindow) * min(1/min(p.cores, 1), maxWindowStretch))
+	return time.Duration(float64(requestsWindow) * min(1/min(p.cores, 1), maxWindowFactor))
 }
 
 // cpuReservedPerRequest is the processor time that listings leave to each cheap request. It is many times what a request uses.

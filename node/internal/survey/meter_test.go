@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/phase"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -38,7 +39,7 @@ func TestListingCountsByKeysAndBytes(t *testing.T) {
 func TestRatesFollowTheLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMeter()
-		go m.Run(t.Context())
+		go m.Run(t.Context(), phase.Phase{})
 		send := func(seconds int, rates map[uint32]int) (shown map[uint32]float64) {
 			for range seconds {
 				for id, rate := range rates {
