@@ -219,8 +219,11 @@ func (o *parsedLine) partValue() []byte {
 	return value
 }
 
+// hasOwnFieldNames reports whether the user has named the field of the key or that of the value.
+func (n *ndjsonReader) hasOwnFieldNames() bool { return n.Key != "key" || n.Value != "value" }
+
 func (n *ndjsonReader) parseRecord(text []byte) (Record, error) {
-	o := parsedLine{needsRewrite: n.Prefix != "" || n.Key != "key" || n.Value != "value"}
+	o := parsedLine{needsRewrite: n.Prefix != "" || n.hasOwnFieldNames()}
 	repeated := fieldUnknown
 	err := n.members.forEach(text, func(quotedName, value []byte) error {
 		name, err := jsontext.Unquote(quotedName)
@@ -252,6 +255,9 @@ func (n *ndjsonReader) parseRecord(text []byte) (Record, error) {
 		return Record{}, err
 	}
 	r := Record{Line: n.line, KeyHash: hashKey(key), key: key}
+	if n.hasOwnFieldNames() && !n.listing.isOpen() && string(o.fields[fieldKeys]) != "0" {
+		o.fields[fieldKeys] = nil // a field of the user, and not the end of an export
+	}
 	isPart := string(o.fields[fieldContentType]) == `"`+tree.PartType+`"`
 	if err := n.listing.addRecord(n.line, o.fields[fieldKeys], isPart); err != nil {
 		return Record{}, err
@@ -291,7 +297,7 @@ func (n *ndjsonReader) check(o *parsedLine) error {
 	case exportFields[string(o.unknownField)] != "":
 		return n.errorf("has the field %s, as the keys of %s have, whose values are base64: import the whole export unchanged. "+
 			"If the line is not from there, remove the field", displayText(string(o.unknownField)), exportFields[string(o.unknownField)])
-	case o.unknownField != nil && (n.Key != "key" || n.Value != "value"): // as with the columns of a table
+	case o.unknownField != nil && n.hasOwnFieldNames(): // as with the columns of a table
 		if !n.omitsFields {
 			n.Notice(fmt.Sprintf("not stored: the field %s, and other fields that import does not know "+
 				"(--whole-row stores all)", displayText(string(o.unknownField))))

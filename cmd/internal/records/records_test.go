@@ -112,6 +112,9 @@ func TestWholeRowsPrefixesAndNotices(t *testing.T) {
 	require.Equal(t, []string{"p1=Lamp", "p1=Lamp"}, got)
 	require.Len(t, *notices, 1)
 	require.Contains(t, (*notices)[0], "not stored: the field stock")
+	got, err = read(`{"id":"p1","name":"Piano","keys":88}`, o)
+	require.NoError(t, err, "this field keys ends no export")
+	require.Equal(t, []string{"p1=Piano"}, got)
 
 	o, _ = options(func(o *Options) { o.Prefix = "p/" })
 	got, err = read(`{"key":"a","value":"1"}`, o)
