@@ -119,7 +119,7 @@ func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter
 			yield(nil, kverr.Newf(kverr.KeyTooLong, "the prefix is longer than a key can be: %d bytes", ring.MaxKeyBytes))
 			return
 		}
-		if len(o.Since) == 0 && o.Absent == 0 && c.closesRange(&r) { // a watch that resumes was open before
+		if len(o.Since) == 0 && o.Absent == 0 && r.isClosedBy(c.Table().Settings.Fence) {
 			yield(nil, restoring.ErrClosed)
 			return
 		}
@@ -134,11 +134,20 @@ func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter
 	}
 }
 
-// closesRange reports whether the partition map closes a key of r for a restore. Nodes cannot refuse a watch for that,
-// because they do not see whether it is new.
-func (c *Client) closesRange(r *Range) bool {
+// isClosedBy reports whether a fence closes all keys of r for a restore. That refuses a new watch, but not one that
+// resumes, and nodes cannot tell them apart. A wider watch begins, because its caller needs the changes of other keys.
+func (r *Range) isClosedBy(f ring.Fence) bool {
 	from, to := r.bounds()
-	return restoring.ClosesRange(c.Table().Settings.Fence, string(from), string(to))
+	if !restoring.ClosesRange(f, string(from), string(to)) {
+		return false
+	}
+	for prefix := range restoring.Prefixes(f.Restoring) {
+		end := prefixEnd([]byte(prefix))
+		if string(from) >= prefix && (end == nil || to != nil && bytes.Compare(to, end) <= 0) {
+			return true
+		}
+	}
+	return f.Loading
 }
 
 func newWatch(r Range, partitions int) *watch {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -51,4 +52,18 @@ func FuzzPosition(f *testing.F) {
 			require.Equal(t, seqs, s.decode(s.encode(seqs)))
 		}
 	})
+}
+
+func TestOnlyAWatchWithinAClosedRangeIsRefused(t *testing.T) {
+	f := ring.Fence{Restoring: restoring.Set("", restoring.Range{Prefix: "users/"})}
+	all := ring.Fence{Restoring: restoring.Set("", restoring.Range{})}
+	for prefix, closed := range map[string]bool{"": false, "user": false, "v": false, "users/": true, "users/1": true} {
+		r := Range{Prefix: []byte(prefix)}
+		require.Equal(t, closed, r.isClosedBy(f), prefix)
+		require.True(t, r.isClosedBy(all), prefix)
+		require.True(t, r.isClosedBy(ring.Fence{Loading: true}), prefix)
+	}
+	one, later := OneKey([]byte("users/1")), Range{Start: []byte("users/1")}
+	require.True(t, one.isClosedBy(f))
+	require.False(t, later.isClosedBy(f))
 }
