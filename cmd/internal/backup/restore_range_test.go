@@ -63,12 +63,35 @@ func TestClosedRangeStopsOverlappingRestoresAndWholeBackups(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestRangeThatOnlyTheNodesRememberResumesWithAt(t *testing.T) {
+func TestClosedRangeWithKeysOfAnUnknownBackupIsNotCompleted(t *testing.T) {
 	c, to := backedUp(t)
 	into, o := newModel("source", 2, 1), restoringAll()
+	o.At, o.Prefix, o.ToPrefix = take(t, c, to).Moment, []byte("a/"), []byte("a/")
+	into.put("a/other", "of another backup")
+	into.notes["a/"] = &kringv1.RestoreNote{ToPrefix: o.ToPrefix, Closed: true}
+	for _, overwrite := range []bool{true, false} {
+		o.Merge, o.Overwrite = overwrite, overwrite
+		_, err := readback.Restore(t.Context(), into, to, o)
+		require.ErrorContains(t, err, "kring restore --abandon --to-prefix a/\nkring del --prefix a/")
+		require.Len(t, into.values(), 1)
+		require.True(t, into.notes["a/"].GetClosed())
+	}
+
+	_, err := readback.Abandon(t.Context(), into, o.ToPrefix, quiet.Notify)
+	require.NoError(t, err)
+	into.delete("a/other")
+	_, err = readback.Restore(t.Context(), into, to, o)
+	require.NoError(t, err)
+	require.Equal(t, below(c.values(), "a/"), into.values())
+}
+
+func TestMergeThatOnlyTheNodesRememberResumesWithAt(t *testing.T) {
+	c, to := backedUp(t)
+	into, o := newModel("source", 2, 1), restoringAll()
+	o.Merge = true
 	require.Error(t, interruptRestore(t, into, to, o))
 	moment := into.notes[""].GetMomentUnixMillis()
-	into.notes[""] = &kringv1.RestoreNote{Closed: true, Inherited: true}
+	into.notes[""] = &kringv1.RestoreNote{Inherited: true}
 	_, err := readback.Restore(t.Context(), into, to, o)
 	require.ErrorContains(t, err, "give its moment in --at")
 	o.At = time.UnixMilli(moment)

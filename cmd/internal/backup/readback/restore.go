@@ -331,6 +331,8 @@ func (r *restoreRun) resume(ctx context.Context, notes *kringv1.BackupNotes) err
 		return err
 	case n == nil && occupied && !r.Merge:
 		return r.occupiedError()
+	case needsAt && n.GetClosed():
+		return r.unknownKeysError()
 	case needsAt && r.At.IsZero():
 		return fmt.Errorf("a restore of these keys is not finished, and the coordinators do not know its backup: "+
 			"give its moment in --at. Or forget it:\n%s", abandonCommand(r.ToPrefix))

@@ -9,6 +9,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role/restoring"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -125,6 +126,19 @@ func (r *restoreRun) awaitClaim(ctx context.Context) error {
 func (r *restoreRun) occupiedError() error {
 	return fmt.Errorf("the cluster has keys%s: --merge adds the missing ones, --overwrite also replaces the others, "+
 		"and --to-prefix restores beside them", describePrefix(r.ToPrefix))
+}
+
+// unknownKeysError refuses a closed range that has keys of an unknown backup. Even Overwrite would keep those that this
+// backup lacks.
+func (r *restoreRun) unknownKeysError() error {
+	const problem = "a restore of these keys is not finished, and this cluster does not know its backup, so " +
+		"completing it could mix two backups"
+	if len(r.ToPrefix) == 0 { // no command deletes all keys
+		return fmt.Errorf("%s: restore into a new cluster. Or open this one with the keys that it has:\n%s",
+			problem, abandonCommand(r.ToPrefix))
+	}
+	return fmt.Errorf("%s. Stop the clients of these keys, open and empty the range, and run the command again:\n"+
+		"%s\nkring del --prefix %s", problem, abandonCommand(r.ToPrefix), wording.ShellWord(string(r.ToPrefix)))
 }
 
 // awaitOpen returns when the nodes serve a range again, so that the next command finds its keys.

@@ -211,7 +211,8 @@ func describeRestored(r *readback.RestoreResult, o *readback.RestoreOptions) str
 	for _, omitted := range r.NotRestored {
 		text += "\nnot restored: " + output.Printable(omitted)
 	}
-	text += describeClosed(r.Closed)
+	text += describeClosed(r.Closed,
+		"Restore them with --prefix and the --at of that restore, or open them with --abandon")
 	if r.Continues {
 		text += fmt.Sprintf("\nthis cluster can continue the backups in %s; its first one is full", r.Target)
 	}
@@ -224,10 +225,10 @@ func describeRestored(r *readback.RestoreResult, o *readback.RestoreOptions) str
 }
 
 // describeClosed explains the prefixes that a restore or a promotion has left closed.
-func describeClosed(prefixes []string) (text string) {
+func describeClosed(prefixes []string, advice string) (text string) {
 	for _, prefix := range prefixes {
 		text += fmt.Sprintf("\nclosed to clients: the keys with the prefix %q, whose own restore was not finished at "+
-			"that moment. Restore them with --prefix and the --at of that restore, or open them with --abandon", prefix)
+			"that moment. %s", prefix, advice)
 	}
 	return text
 }

@@ -127,5 +127,7 @@ func describePromoted(r *standby.PromoteResult) string {
 	if !r.HasTokens {
 		text += "\nnot copied: the tokens, because no administrator has run the continuous backup"
 	}
-	return text + describeClosed(r.Closed) + "\nstart a continuous backup of this cluster, into a target of its own"
+	text += describeClosed(r.Closed, "This cluster has only a part of them: before their clients start, open them "+
+		"with 'kring restore --abandon', delete them with 'kring del --prefix', and restore them again")
+	return text + "\nstart a continuous backup of this cluster, into a target of its own"
 }
