@@ -125,9 +125,16 @@ func TestRangeThatWasClosedStaysClosedOrIsRefused(t *testing.T) {
 		require.Equal(t, want, into.values())
 		require.Equal(t, []string{"a/1"}, slices.Collect(restoring.Prefixes(into.fence().Restoring)))
 
-		at = complete
 		_, err = restore("a/1", false)
-		require.NoError(t, err)
+		require.ErrorContains(t, err, "has only a part of them")
+		require.Equal(t, []string{"a/1"}, slices.Collect(restoring.Prefixes(into.fence().Restoring)))
+
+		at = complete
+		into.between = func() { // the fence is locked
+			require.Equal(t, complete.UnixMilli(), into.state.Backups.GetRestores()[0].GetMomentUnixMillis())
+		}
+		_, err = restore("a/1", false)
+		require.NoError(t, err, "the refused run must not have bound the range to its moment")
 		require.Equal(t, s.c.values(), into.values())
 		require.Empty(t, into.fence().Restoring)
 	}

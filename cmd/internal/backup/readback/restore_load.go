@@ -47,7 +47,8 @@ func (r *restoreRun) loadKeys(ctx context.Context, counts []int64, result *Resto
 	}
 	for before := r.nodeStartIDs; ; {
 		l := r.newLoader(counts, result)
-		if r.claim.note.GetUnwritten() { // from now on, no failure may open the range
+		// From now on, no failure may open the range, and no other backup may complete it.
+		if r.claim.note.GetUnwritten() || hasNoMoment(r.claim.note) {
 			if err := r.reportProgress(ctx, r.firstPartition); err != nil {
 				return l.reportInterruption(ctx, err)
 			}

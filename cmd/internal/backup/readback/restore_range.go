@@ -48,6 +48,9 @@ func findNote(notes *kringv1.BackupNotes, prefix []byte) *kringv1.RestoreNote {
 	return nil
 }
 
+// hasNoMoment reports whether there is a note, and it names no backup.
+func hasNoMoment(n *kringv1.RestoreNote) bool { return n != nil && n.GetMomentUnixMillis() == 0 }
+
 // checkNoOverlap names an unfinished restore whose range overlaps this one. The coordinators would refuse the claim.
 func (r *restoreRun) checkNoOverlap(notes *kringv1.BackupNotes) error {
 	for _, n := range notes.GetRestores() {
@@ -68,6 +71,10 @@ func (r *restoreRun) claimRange(ctx context.Context) (err error) {
 	before := findNote(c.notes, r.ToPrefix)
 	for range maxClaimAttempts {
 		req := r.progressRequest(r.firstPartition)
+		if hasNoMoment(before) && c.notes.GetLevel() >= clusterlevel.RestoreOwners {
+			// The note outlives a failure, so it gets its moment only just before the first write.
+			req.Restore = &kringv1.RestoreNote{ToPrefix: r.ToPrefix, Holder: c.holder}
+		}
 		req.Claim, req.CloseRange = new(c.notes.GetFence()), !r.Merge && c.wasEmpty
 		if c.notes, err = r.cluster.UpdateNotes(ctx, req); err != nil {
 			return err
@@ -117,10 +124,15 @@ func (r *restoreRun) awaitClaim(ctx context.Context) error {
 	}
 	occupied, err := r.cluster.HasKeysAfterFence(ctx, r.ToPrefix, r.claim.notes.GetFence())
 	mustBeEmpty := !r.Merge && r.isUnwritten(r.claim.note)
-	if err == nil && occupied && mustBeEmpty {
+	switch {
+	case err != nil || !occupied:
+		return err
+	case mustBeEmpty:
 		return r.occupiedError()
+	case r.claim.note.GetClosed() && hasNoMoment(r.claim.note): // an earlier owner has written since resume
+		return r.unknownKeysError()
 	}
-	return err
+	return nil
 }
 
 func (r *restoreRun) occupiedError() error {
