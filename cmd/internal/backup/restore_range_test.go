@@ -100,3 +100,18 @@ func TestMergeThatOnlyTheNodesRememberResumesWithAt(t *testing.T) {
 	require.Equal(t, c.values(), into.values())
 	require.Empty(t, into.notes)
 }
+
+func TestDryRunIgnoresAnOverlappingMerge(t *testing.T) {
+	c, to := backedUp(t)
+	o := restoringAll()
+	o.Merge, o.Overwrite = true, true
+	c.notes["a/"] = &kringv1.RestoreNote{ToPrefix: []byte("a/"), MomentUnixMillis: 1}
+	_, err := readback.Restore(t.Context(), c, to, o)
+	require.ErrorContains(t, err, "overlaps")
+	o.DryRun = true
+	_, err = readback.Restore(t.Context(), c, to, o)
+	require.NoError(t, err)
+	c.notes["a/"].Closed = true
+	_, err = readback.Restore(t.Context(), c, to, o)
+	require.ErrorContains(t, err, "overlaps")
+}

@@ -55,6 +55,9 @@ func hasNoMoment(n *kringv1.RestoreNote) bool { return n != nil && n.GetMomentUn
 func (r *restoreRun) checkNoOverlap(notes *kringv1.BackupNotes) error {
 	for _, n := range notes.GetRestores() {
 		other, own := string(n.GetToPrefix()), string(r.ToPrefix)
+		if r.DryRun && !n.GetClosed() { // it claims nothing, and can read those keys
+			continue
+		}
 		if other != own && restoring.Overlap(other, own) { // equal ranges resume
 			return fmt.Errorf("the restore of the keys%s is not finished, and its range overlaps this one: "+
 				"complete it, or forget it:\n%s", describePrefix(n.GetToPrefix()), abandonCommand(n.GetToPrefix()))
