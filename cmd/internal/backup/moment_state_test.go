@@ -222,9 +222,9 @@ func TestTokenThatTheTargetShowsAsRevokedStaysRevoked(t *testing.T) {
 			moments := []time.Time{s.baseBackup.Moment, s.seconds(1)[0]}
 			c.later(s, old)
 			for _, at := range moments {
-				result, _, err := s.restore(at, func(o *readback.RestoreOptions) {
-					o.Tokens, o.Control = true, newControl()
-				})
+				o := restoringAll()
+				o.At, o.Tokens, o.NoKeys, o.Control = at, true, true, newControl()
+				result, err := readback.Restore(t.Context(), newModel("new", 1, 1), s.to, o)
 				require.NoError(t, err)
 				require.Equal(t, c.want, result.Tokens)
 			}

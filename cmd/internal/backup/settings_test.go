@@ -152,6 +152,9 @@ func TestPruningSparesTheLastTokensAndSettings(t *testing.T) {
 	r.Control, r.Tokens, r.NoKeys, r.At = fresh, true, true, withTokens.Moment
 	restored, err := readback.Restore(t.Context(), c, to, r)
 	require.NoError(t, err)
+	require.Empty(t, restored.Tokens, "the backup's own cluster has revoked it since")
+	restored, err = readback.Restore(t.Context(), newModel("new", 2, 1), to, r)
+	require.NoError(t, err)
 	require.Equal(t, []string{"shop"}, restored.Tokens)
 
 	old.narrow = false

@@ -25,12 +25,15 @@ type clusterToken struct{ cluster, name string }
 
 // observe takes the settings of a later moment. They may be nil.
 func (v *revocations) observe(cluster string, s *archive.SavedSettings) {
-	if !s.HasTokens() {
-		return
+	if s.HasTokens() {
+		v.observeTokens(cluster, s.Tokens)
 	}
+}
+
+func (v *revocations) observeTokens(cluster string, later []*kringv1.Token) {
 	for _, t := range v.tokens {
 		same := func(other *kringv1.Token) bool { return other.GetName() == t.GetName() && sameToken(other, t) }
-		if key := (clusterToken{cluster, t.GetName()}); slices.ContainsFunc(s.Tokens, same) {
+		if key := (clusterToken{cluster, t.GetName()}); slices.ContainsFunc(later, same) {
 			v.seen[key] = true
 		} else if v.seen[key] {
 			v.revoked[t.GetName()] = true
@@ -38,7 +41,8 @@ func (v *revocations) observe(cluster string, s *archive.SavedSettings) {
 	}
 }
 
-// findRevokedTokens returns the names of the point's tokens that a later backup or segment shows as revoked.
+// findRevokedTokens returns the names of the point's tokens that a later backup or segment shows as revoked, or the
+// present list of this cluster.
 func (r *restoreRun) findRevokedTokens(ctx context.Context) (map[string]bool, error) {
 	c, err := archive.ReadCatalog(ctx, r.target, r.RunOptions, time.Time{})
 	if err != nil {
@@ -78,6 +82,13 @@ func (r *restoreRun) findRevokedTokens(ctx context.Context) (map[string]bool, er
 			reading.fromMillis = r.point.Moment.UnixMilli() + 1
 		}
 		problems = append(problems, reading.run(ctx))
+	}
+	present, err := r.Control.Tokens(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if present != nil { // otherwise the cluster has never had a token
+		v.observeTokens(r.clusterID, present.GetTokens())
 	}
 	return v.revoked, r.reportUnreadableMoments(problems)
 }

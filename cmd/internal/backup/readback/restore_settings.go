@@ -115,7 +115,7 @@ func (r *restoreRun) restoreLimits(ctx context.Context, s *archive.SavedSettings
 }
 
 // restoreTokens adds the tokens whose names are free. So it never locks out the administrator who runs it. It never gives
-// everybody the rights of an administrator either, nor revives a token that the target shows as revoked.
+// everybody the rights of an administrator either, nor revives a token that is known to be revoked.
 func (r *restoreRun) restoreTokens(ctx context.Context, tokens []*kringv1.Token, result *RestoreResult) error {
 	list, err := r.Control.Tokens(ctx)
 	if err != nil {
@@ -133,7 +133,7 @@ func (r *restoreRun) restoreTokens(ctx context.Context, tokens []*kringv1.Token,
 			continue
 		case i >= 0:
 		case r.revoked[t.GetName()]:
-			result.addNotRestored("the token %s: a later moment in the target shows that it was revoked", t.GetName())
+			result.addNotRestored("the token %s: it was revoked after that moment", t.GetName())
 			continue
 		case isOpen(t):
 			result.addNotRestored("the token %s: it would allow everybody to do everything", t.GetName())
