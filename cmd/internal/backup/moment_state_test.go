@@ -125,9 +125,16 @@ func TestRangeThatWasClosedStaysClosedOrIsRefused(t *testing.T) {
 		require.Equal(t, want, into.values())
 		require.Equal(t, []string{"a/1"}, slices.Collect(restoring.Prefixes(into.fence().Restoring)))
 
-		at = complete
 		_, err = restore("a/1", false)
-		require.NoError(t, err)
+		require.ErrorContains(t, err, "has only a part of them")
+		require.Equal(t, []string{"a/1"}, slices.Collect(restoring.Prefixes(into.fence().Restoring)))
+
+		at = complete
+		into.between = func() { // the fence is locked
+			require.Equal(t, complete.UnixMilli(), into.state.Backups.GetRestores()[0].GetMomentUnixMillis())
+		}
+		_, err = restore("a/1", false)
+		require.NoError(t, err, "the refused run must not have bound the range to its moment")
 		require.Equal(t, s.c.values(), into.values())
 		require.Empty(t, into.fence().Restoring)
 	}
@@ -215,9 +222,9 @@ func TestTokenThatTheTargetShowsAsRevokedStaysRevoked(t *testing.T) {
 			moments := []time.Time{s.baseBackup.Moment, s.seconds(1)[0]}
 			c.later(s, old)
 			for _, at := range moments {
-				result, _, err := s.restore(at, func(o *readback.RestoreOptions) {
-					o.Tokens, o.Control = true, newControl()
-				})
+				o := restoringAll()
+				o.At, o.Tokens, o.NoKeys, o.Control = at, true, true, newControl()
+				result, err := readback.Restore(t.Context(), newModel("new", 1, 1), s.to, o)
 				require.NoError(t, err)
 				require.Equal(t, c.want, result.Tokens)
 			}

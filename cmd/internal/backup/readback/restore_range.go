@@ -9,6 +9,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/internal/role/restoring"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -47,10 +48,16 @@ func findNote(notes *kringv1.BackupNotes, prefix []byte) *kringv1.RestoreNote {
 	return nil
 }
 
+// hasNoMoment reports whether there is a note, and it names no backup.
+func hasNoMoment(n *kringv1.RestoreNote) bool { return n != nil && n.GetMomentUnixMillis() == 0 }
+
 // checkNoOverlap names an unfinished restore whose range overlaps this one. The coordinators would refuse the claim.
 func (r *restoreRun) checkNoOverlap(notes *kringv1.BackupNotes) error {
 	for _, n := range notes.GetRestores() {
 		other, own := string(n.GetToPrefix()), string(r.ToPrefix)
+		if r.DryRun && !n.GetClosed() { // it claims nothing, and can read those keys
+			continue
+		}
 		if other != own && restoring.Overlap(other, own) { // equal ranges resume
 			return fmt.Errorf("the restore of the keys%s is not finished, and its range overlaps this one: "+
 				"complete it, or forget it:\n%s", describePrefix(n.GetToPrefix()), abandonCommand(n.GetToPrefix()))
@@ -67,6 +74,10 @@ func (r *restoreRun) claimRange(ctx context.Context) (err error) {
 	before := findNote(c.notes, r.ToPrefix)
 	for range maxClaimAttempts {
 		req := r.progressRequest(r.firstPartition)
+		if hasNoMoment(before) && c.notes.GetLevel() >= clusterlevel.RestoreOwners {
+			// The note outlives a failure, so it gets its moment only just before the first write.
+			req.Restore = &kringv1.RestoreNote{ToPrefix: r.ToPrefix, Holder: c.holder}
+		}
 		req.Claim, req.CloseRange = new(c.notes.GetFence()), !r.Merge && c.wasEmpty
 		if c.notes, err = r.cluster.UpdateNotes(ctx, req); err != nil {
 			return err
@@ -116,15 +127,33 @@ func (r *restoreRun) awaitClaim(ctx context.Context) error {
 	}
 	occupied, err := r.cluster.HasKeysAfterFence(ctx, r.ToPrefix, r.claim.notes.GetFence())
 	mustBeEmpty := !r.Merge && r.isUnwritten(r.claim.note)
-	if err == nil && occupied && mustBeEmpty {
+	switch {
+	case err != nil || !occupied:
+		return err
+	case mustBeEmpty:
 		return r.occupiedError()
+	case r.claim.note.GetClosed() && hasNoMoment(r.claim.note): // an earlier owner has written since resume
+		return r.unknownKeysError()
 	}
-	return err
+	return nil
 }
 
 func (r *restoreRun) occupiedError() error {
 	return fmt.Errorf("the cluster has keys%s: --merge adds the missing ones, --overwrite also replaces the others, "+
 		"and --to-prefix restores beside them", describePrefix(r.ToPrefix))
+}
+
+// unknownKeysError refuses a closed range that has keys of an unknown backup. Even Overwrite would keep those that this
+// backup lacks.
+func (r *restoreRun) unknownKeysError() error {
+	const problem = "a restore of these keys is not finished, and this cluster does not know its backup, so " +
+		"completing it could mix two backups"
+	if len(r.ToPrefix) == 0 { // no command deletes all keys
+		return fmt.Errorf("%s: restore into a new cluster. Or open this one with the keys that it has:\n%s",
+			problem, abandonCommand(r.ToPrefix))
+	}
+	return fmt.Errorf("%s. Stop the clients of these keys, open and empty the range, and run the command again:\n"+
+		"%s\nkring del --prefix %s", problem, abandonCommand(r.ToPrefix), wording.ShellWord(string(r.ToPrefix)))
 }
 
 // awaitOpen returns when the nodes serve a range again, so that the next command finds its keys.
