@@ -32,6 +32,8 @@ func TestDrainAndRemove(t *testing.T) {
 	load := startLoad(t, f.store, evenMix)
 	compareEvents := f.followEvents(t)
 
+	setTransfers := func(n string) bool { return f.command(t, "rebalance", "limits", "--transfers", n).Run() == nil }
+	require.True(t, setTransfers("1"), "the drain must last until its leader is killed")
 	drain := f.command(t, "drain", leaving, "--wait")
 	require.NoError(t, drain.Start())
 	var op api.Operation
@@ -45,6 +47,7 @@ func TestDrainAndRemove(t *testing.T) {
 	})
 	leader := f.leader(t)
 	require.NoError(t, f.Kill(leader))
+	f.until(t, "the next leader has the default limit", func(context.Context) bool { return setTransfers("64") })
 	require.NoError(t, drain.Wait(), "%s", drain.Stderr)
 	require.Contains(t, drain.Stdout.(*bytes.Buffer).String(), "drain "+leaving+": done after ")
 	same, err := f.rest[1].Operation(t.Context(), op.ID)
