@@ -178,6 +178,7 @@ linters:
             - github.com/kringdb/kring/proto
             - github.com/kringdb/kring/ring$
             - github.com/kringdb/kring/ring/concern$
+            - github.com/kringdb/kring/internal/movecost$
             - github.com/kringdb/kring/internal/wording
           deny: *decides
         coordinator-health-is-pure:
@@ -192,6 +193,7 @@ linters:
             - github.com/kringdb/kring/coordinator/internal/slow$
             - github.com/kringdb/kring/internal/clusterlevel$
             - github.com/kringdb/kring/internal/role$
+            - github.com/kringdb/kring/internal/role/restoring$
             - github.com/kringdb/kring/internal/wording$
             - github.com/kringdb/kring/internal/machine$
           deny: *decides

@@ -39,7 +39,7 @@ func (c *cachePurger) Uncache(id ring.PartitionID) {
 
 // delay returns how long after the first call of Uncache the next pass begins.
 func (c *cachePurger) delay() time.Duration {
-	var due, cached time.Duration
+	var due, cached int64
 	for id := range c.due {
 		if c.values.everCached[id].Load() {
 			cached++
@@ -48,7 +48,7 @@ func (c *cachePurger) delay() time.Duration {
 			due++
 		}
 	}
-	return min(purgeDelay*cached/max(due, 1), maxPurgeDelay)
+	return min(purgeDelay*time.Duration(cached)/time.Duration(max(due, 1)), maxPurgeDelay)
 }
 
 func (c *cachePurger) loop(ctx context.Context) error {
