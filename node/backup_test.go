@@ -141,27 +141,6 @@ func TestPages(t *testing.T) {
 	require.Equal(t, []uint32{0, 1}, resp.Postponed)
 }
 
-func TestOnlyAThrottledRestoreUsesSmallTransactions(t *testing.T) {
-	ctx, c, cl, b := backupCluster(t, 1, 1)
-	req := &kringv1.RestoreKeysRequest{ClusterId: cl.Table().Settings.ClusterID, Overwrite: true}
-	for i := range 12 {
-		req.Records = append(req.Records, &kringv1.BackupRecord{Key: fmt.Append(nil, i), Value: make([]byte, 4000)})
-	}
-	for throttled, transactions := range map[bool]int{false: 1, true: 3} {
-		c.members[0].node.moveBudget.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 4 << 20, TimePermille: 600, Throttled: throttled})
-		resp, err := b.RestoreKeys(ctx, req)
-		require.NoError(t, err)
-		require.Empty(t, resp.Postponed)
-		versions := map[uint64]bool{}
-		for _, record := range req.Records {
-			got, err := cl.Get(ctx, record.Key)
-			require.NoError(t, err)
-			versions[got.Version] = true
-		}
-		require.Len(t, versions, transactions, "throttled: %t", throttled)
-	}
-}
-
 // TestRestoreAttributesOfOlderReleases: those stored control characters, which clients now refuse. The restore must not
 // depend on how many keys share a transaction.
 func TestRestoreAttributesOfOlderReleases(t *testing.T) {

@@ -127,7 +127,11 @@ func (e *engine) expirePartition(p ring.PartitionID, before uint64, limit int) (
 	}
 	ev := replica.Expire{Partition: p, Mark: mark, Next: next}
 	for _, x := range due {
-		ev.Keys = append(ev.Keys, replica.Expiring{Key: x.Key, Millis: x.Millis})
+		if e.isPaused([]byte(x.Key)) {
+			ev.Next = before // the partition stays due
+		} else {
+			ev.Keys = append(ev.Keys, replica.Expiring{Key: x.Key, Millis: x.Millis})
+		}
 	}
 	if primary && len(due) > 0 {
 		s.delay = time.Duration(before-due[0].Millis) * time.Millisecond

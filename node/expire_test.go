@@ -145,3 +145,19 @@ func TestListingsOmitExpiredKeys(t *testing.T) {
 	}
 	require.Equal(t, 5, present)
 }
+
+// TestVirtualExpiryWaitsOnlyForItsOwnExport: keys that expire without a break would leave an export no moment.
+func TestVirtualExpiryWaitsOnlyForItsOwnExport(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		v := newVirtual(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1})
+		v.healthy()
+		cl := v.client()
+		mustPut(t, cl, "exported/key", "value", client.TTL(time.Second))
+		mustPut(t, cl, "other/key", "value", client.TTL(time.Second))
+		require.NoError(t, v.members[0].node.fence.Pause(1, []byte("exported/"), 3*time.Second))
+		v.pass(2500 * time.Millisecond)
+		require.EqualValues(t, 1, v.keys())
+		v.pass(time.Second)
+		require.Zero(t, v.keys())
+	})
+}

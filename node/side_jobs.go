@@ -35,7 +35,8 @@ func (n *Node) createSideJobs() {
 	n.surveyor, n.moveAccounts = newSurveyor(n), newMoveAccounts(n)
 	n.engine.feeds = feed.Server{Host: h, Go: n.streamReceivers.Go, Closing: n.closeClientStreams, RecordLoad: n.partitionLoad.CountChanges}
 	n.backups = backupServer{backup.New(backup.Config{
-		Host: h, Position: n.engine.position, WaitForBudget: n.reserveSentBytes, ChargeBudget: n.chargeSentBytes, ThrottledRate: n.moveBudget.ThrottledRate,
+		Host: h, Position: n.engine.position, WaitForBudget: n.reserveSentBytes, ChargeBudget: n.chargeSentBytes,
+		RateBesideClients: n.moveBudget.RateBesideClients,
 	}), n.engine, &n.fence.Gate}
 	n.strays = &strayCollector{node: n}
 	n.checker, n.repairer = integrity.New(&integrity.Config{
@@ -50,7 +51,7 @@ func (n *Node) createSideJobs() {
 
 // connectFence gives package fence what it needs of the engine.
 func connectFence(s *fence.Server, e *engine, checkCluster func(context.Context) error) {
-	s.CheckCluster = checkCluster
+	s.CheckCluster, e.isPaused = checkCluster, s.IsPaused
 	s.LogStatuses = func() (logs []replica.Status) {
 		e.withCore(func(_ replica.Time, core *replica.Core) { logs = core.Status() })
 		return logs

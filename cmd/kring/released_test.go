@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -48,4 +49,11 @@ func commandLines(c *cobra.Command) []string {
 	}
 	slices.Sort(lines)
 	return lines
+}
+
+// TestNoUpgradeStepDeletesAPrefix: a prefix that Kring has written can also have keys of an application.
+func TestNoUpgradeStepDeletesAPrefix(t *testing.T) {
+	changelog, err := os.ReadFile("../../CHANGELOG.md")
+	require.NoError(t, err)
+	require.Empty(t, regexp.MustCompile(`kring del\b[^\n\x60]*--prefix [a-z]\S*`).FindAllString(string(changelog), -1))
 }

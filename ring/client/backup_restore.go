@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	maxConcurrentRestores = 64 // partitions that one call writes at a time
+	maxConcurrentRestores = 64       // partitions that one call writes at a time
+	maxRestoreWriteBytes  = 64 << 10 // unless one key has more
 	// keyCostBytes counts against the rate limit of moves for each key, in addition to its bytes. Checking, logging and applying
 	// a key on every replica takes about as much processor time as reading that many bytes for a backup.
 	keyCostBytes = 1 << 10
@@ -74,11 +75,8 @@ func (r *restoreCall) restorePartition(ctx context.Context, id ring.PartitionID,
 	}
 	existed := 0
 	for len(indexes) > 0 {
-		var parts []*kringv1.Request_Part
-		ok, err := c.Take(ctx, reserve, func(maxBytes int) (bytes int) {
-			parts, bytes = r.nextParts(indexes, maxBytes)
-			return bytes + keyCostBytes*len(parts)
-		})
+		parts, bytes := r.nextParts(indexes)
+		ok, err := c.Take(bytes+keyCostBytes*len(parts), reserve)
 		if err != nil {
 			return err
 		}
@@ -86,11 +84,19 @@ func (r *restoreCall) restorePartition(ctx context.Context, id ring.PartitionID,
 			break
 		}
 		indexes = indexes[len(parts):]
-		n, err := r.write(ctx, parts)
+		write := func() error {
+			n, err := r.write(ctx, parts)
+			existed += n
+			return err
+		}
+		if c.BesideClients() {
+			err = r.client.restoreWindow.Do(ctx, bytes, write)
+		} else {
+			err = write()
+		}
 		if err != nil {
 			return err
 		}
-		existed += n
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -99,8 +105,8 @@ func (r *restoreCall) restorePartition(ctx context.Context, id ring.PartitionID,
 	return nil
 }
 
-// nextParts returns one transaction with the records at the first indexes. Only a single record may exceed maxBytes.
-func (r *restoreCall) nextParts(indexes []uint32, maxBytes int) (parts []*kringv1.Request_Part, bytes int) {
+// nextParts returns one transaction with the records at the first indexes.
+func (r *restoreCall) nextParts(indexes []uint32) (parts []*kringv1.Request_Part, bytes int) {
 	var condition *kringv1.Condition
 	if r.req.GetDryRun() || !r.req.GetOverwrite() {
 		condition = &kringv1.Condition{IfAbsent: true}
@@ -110,7 +116,7 @@ func (r *restoreCall) nextParts(indexes []uint32, maxBytes int) (parts []*kringv
 	for i := range all {
 		record, part := r.req.Records[indexes[i]], &all[i]
 		size := record.SizeVT()
-		if i > 0 && knob.Exceeds("restore.transaction-bytes", bytes+size, maxBytes) {
+		if i > 0 && knob.Exceeds("restore.transaction-bytes", bytes+size, maxRestoreWriteBytes) {
 			break
 		}
 		part.Key, part.Condition = record.Key, condition

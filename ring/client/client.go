@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/proto/guard"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client/internal/credit"
 	"github.com/kringdb/kring/ring/client/internal/near"
 )
 
@@ -36,6 +37,7 @@ type Client struct {
 	retrySlots     *retrySlots
 	contendedKeys  contendedKeys
 	feeds          *feedManager
+	restoreWindow  credit.Window
 	reporter       *callReporter // nil in a gateway
 	nearChooser    *near.Chooser // nil: the client has no zone
 

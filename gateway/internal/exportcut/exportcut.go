@@ -11,7 +11,6 @@ package exportcut
 import (
 	"bytes"
 	"context"
-	"errors"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
 )
 
 const (
@@ -29,8 +29,8 @@ const (
 	minPollInterval, maxPollInterval   = 500 * time.Microsecond, 20 * time.Millisecond
 )
 
-// ErrNoQuietInstant means that the keys never stop changing. No pause stops expiry, nor the writes to all keys.
-var ErrNoQuietInstant = errors.New("the keys of the export keep changing")
+// ErrNoQuietInstant means that the keys did not stop changing. Its caller may try again.
+var ErrNoQuietInstant = kverr.Retry(kverr.Busy, maxPauseDuration, "the keys of the export keep changing: try again")
 
 // Cluster has the calls of client.Backups that a cut needs.
 type Cluster interface {
@@ -54,9 +54,12 @@ func (c *Cutter) Take(ctx context.Context) (*kringv1.BackupPositions, error) {
 			return cut, err
 		}
 	}
-	for limit := minPauseDuration; len(c.Prefix) > 0 && limit <= maxPauseDuration; limit *= 2 {
+	for limit := minPauseDuration; limit <= maxPauseDuration; limit *= 2 {
 		if err := c.AdmitPause(ctx); err != nil {
 			return nil, err
+		}
+		if len(c.Prefix) == 0 { // all writes must wait, and a backup's cut holds them for the shortest time
+			return c.Cluster.Positions(ctx, &kringv1.BackupPositionsRequest{Exact: true})
 		}
 		if cut, err := c.attemptInPause(ctx, limit); cut != nil || err != nil {
 			return cut, err

@@ -27,6 +27,7 @@ type model struct {
 	moments   map[string]bool      // the states that the exported keys have had, with whole transactions
 	paused    bool
 	pauses    int
+	heldAll   bool
 }
 
 type part struct {
@@ -70,7 +71,8 @@ func (m *model) step() {
 	}
 }
 
-func (m *model) Positions(context.Context, *kringv1.BackupPositionsRequest) (*kringv1.BackupPositions, error) {
+func (m *model) Positions(_ context.Context, req *kringv1.BackupPositionsRequest) (*kringv1.BackupPositions, error) {
+	m.heldAll = m.heldAll || req.GetExact()
 	at := &kringv1.BackupPositions{Partitions: make([]*kringv1.BackupPosition, partitions)}
 	for _, id := range m.random.Perm(partitions) {
 		m.step()
@@ -138,12 +140,12 @@ func TestWritesToOtherKeysCauseNoPause(t *testing.T) {
 	}
 }
 
-func TestKeysThatNeverRestGiveNoCut(t *testing.T) {
-	for prefix, pauses := range map[string]int{"p/": 3, "": 0} {
+func TestOnlyAnExportOfAllKeysHoldsAllWrites(t *testing.T) {
+	for prefix, want := range map[string]error{"p/": ErrNoQuietInstant, "": nil} {
 		m := newModel(1, "p/")
 		m.ignoresPause = true
 		_, err := m.take(t, prefix)
-		require.ErrorIs(t, err, ErrNoQuietInstant)
-		require.Equal(t, pauses, m.pauses)
+		require.ErrorIs(t, err, want)
+		require.Equal(t, prefix == "", m.heldAll)
 	}
 }

@@ -38,7 +38,8 @@ type Config struct {
 	Position      func(ring.PartitionID) (replica.Position, bool) // false: the node is not the open primary
 	WaitForBudget func(ctx context.Context, bytes int) error      // waits for the rate limit of moves, and takes bytes from it
 	ChargeBudget  func(bytes int)                                 // takes bytes from that limit, even if that overdraws it
-	ThrottledRate func() uint64                                   // that limit while clients lower it, or 0
+	// RateBesideClients returns that limit in bytes a second, or 0 if there are no clients.
+	RateBesideClients func() uint64
 	// DiskHistories returns the history of this data directory. brief omits the earlier starts.
 	DiskHistories func(t *ring.Table, brief bool) []*kringv1.DiskHistory
 }
@@ -62,7 +63,7 @@ func (s *Server) ReserveBytes(ctx context.Context, req *kringv1.ReserveBytesRequ
 		return nil, err
 	}
 	reserved := s.tryReserveBytes(ctx, int(min(req.GetBytes(), codec.MaxMessageBytes)))
-	return &kringv1.ReserveBytesResponse{Postponed: !reserved, PaceBytesPerSecond: s.ThrottledRate()}, nil
+	return &kringv1.ReserveBytesResponse{Postponed: !reserved, PaceBytesPerSecond: s.RateBesideClients()}, nil
 }
 
 // tryReserveBytes takes bytes from the rate limit of moves. It returns false if that is not possible within

@@ -140,18 +140,11 @@ func (b *Budget) HasClients() bool {
 	return b.limits().GetTimePermille() > 0
 }
 
-// ThrottledRate returns the bytes a second of NoPartition while clients lower them, or 0.
-func (b *Budget) ThrottledRate() uint64 {
+// RateBesideClients returns the bytes a second of NoPartition, or 0 if there are no clients.
+func (b *Budget) RateBesideClients() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	limit := b.currentLimits.GetBytesPerSecond()
-	switch byCPU := uint64(b.sideJobBucket.rate); {
-	case byCPU > 0 && byCPU < limit:
-		return byCPU
-	case b.currentLimits.GetThrottled():
-		return limit
-	}
-	return 0
+	return uint64(min(b.sideJobBucket.rate, b.moveBucket.rate))
 }
 
 // Rate returns the limit of a partition's moves in bytes a second; 0: there is none.

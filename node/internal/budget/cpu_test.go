@@ -27,7 +27,7 @@ func besideClients(cores, busy float64) *Budget {
 	b.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 64 * mib, TimePermille: 1, Repairs: []uint32{rereplicated}})
 	b.SetMinRates(map[ring.PartitionID]float64{hurried: math.Inf(1)})
 	for range 20 {
-		b.ObserveCPU(cores, busy)
+		b.ObserveCPU(cores, cores, busy)
 	}
 	return b
 }
@@ -69,6 +69,22 @@ func TestMovesGetTheirShareOfTheQuota(t *testing.T) {
 			require.Equal(t, worked, b.TakeCPUTime(), name)
 			require.Zero(t, b.TakeCPUTime())
 		})
+	}
+}
+
+// TestNodesOfOneMachineDivideIt: each node counts the moves of the others as busy time, a second late.
+func TestNodesOfOneMachineDivideIt(t *testing.T) {
+	const cores, nodes = 2., 6
+	for _, clients := range []float64{0, 0.5, 1} {
+		b := besideClients(cores, 1)
+		var all, previous float64
+		for range 20 {
+			b.ObserveCPU(cores, cores/nodes, min(clients+(nodes-1)*b.cpuShare, 1))
+			all, previous = nodes*b.cpuShare, all
+		}
+		require.InDelta(t, previous, all, 0.01, "the shares swing")
+		require.GreaterOrEqual(t, all, movecost.MinShare)
+		require.Less(t, all, max(movecost.MaxUtilization-clients, movecost.MinShare)+0.01)
 	}
 }
 
@@ -119,13 +135,13 @@ func TestBackupsKeepToTheShareOnlyBesideClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := besideClients(1, 1)
 		const rate = movecost.MinShare * movecost.BytesPerCoreSecond / sideJobCostFactor
-		require.InEpsilon(t, rate, b.ThrottledRate(), 0.01)
+		require.InEpsilon(t, rate, b.RateBesideClients(), 0.01)
 		require.InEpsilon(t, 100*mib/rate, takes(t, b, NoPartition, 100*mib).Seconds(), 0.03)
 		require.InEpsilon(t, 10, takes(t, b, 0, 640*mib).Seconds(), 0.03, "moves keep their rate")
 
 		b.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 64 * mib})
-		require.Zero(t, b.ThrottledRate())
+		require.Zero(t, b.RateBesideClients())
 		require.InEpsilon(t, 10, takes(t, b, NoPartition, 640*mib).Seconds(), 0.03)
-		require.Zero(t, besideClients(32, 1).ThrottledRate(), "a large node reaches the limit of bytes")
+		require.EqualValues(t, 64*mib, besideClients(32, 1).RateBesideClients(), "a large node reaches the limit of bytes")
 	})
 }

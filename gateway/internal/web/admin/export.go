@@ -3,7 +3,6 @@ package admin
 import (
 	"bytes"
 	"context"
-	"errors"
 	"net/http"
 	"slices"
 
@@ -108,8 +107,8 @@ func (s *prefixScope) positions(
 // hasOnePartition reports whether the prefix has a whole hash tag.
 func (s *prefixScope) hasOnePartition() bool { return len(ring.HashedPart(s.prefix)) < len(s.prefix) }
 
-// fetchPositions holds the writes of the cluster only if nothing else gives a moment. A standby has no writers but its
-// applier, and only that kind of cut names a moment of its source.
+// fetchPositions takes the cut of a backup on a standby. It has no writers but its applier, and only that kind of cut
+// names a moment of its source.
 func (s *prefixScope) fetchPositions(
 	ctx context.Context, b client.Backups, exact bool,
 ) (*kringv1.BackupPositions, error) {
@@ -119,9 +118,7 @@ func (s *prefixScope) fetchPositions(
 	}
 	if t := s.client.Table(); t != nil && t.Settings.Level >= clusterlevel.RestoreOwners && !isStandby {
 		cutter := exportcut.Cutter{Cluster: b, Prefix: s.prefix, AdmitPause: s.admitDelay}
-		if at, err := cutter.Take(ctx); !errors.Is(err, exportcut.ErrNoQuietInstant) {
-			return at, err
-		}
+		return cutter.Take(ctx)
 	}
 	if err := s.admitDelay(ctx); err != nil {
 		return nil, err

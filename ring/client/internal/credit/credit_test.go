@@ -11,62 +11,32 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-type write struct {
-	at    time.Duration
-	bytes int
-}
-
-// spend takes writes until all bytes are used or postponed. The node grants each reservation at once.
-func spend(t *testing.T, bytes int, pace uint64) (writes []write, left int) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		c, began, unused := Credit{UnreservedBytes: bytes}, time.Now(), 0
-		reserve := func(bytes int) (*kringv1.ReserveBytesResponse, error) {
-			unused += bytes
-			return &kringv1.ReserveBytesResponse{PaceBytesPerSecond: pace}, nil
-		}
-		for left = bytes; left > 0; {
-			var size int
-			ok, err := c.Take(t.Context(), reserve, func(most int) int { size = min(most, left); return size })
-			require.NoError(t, err)
-			if !ok {
-				return
+func TestACallEndsInTimeAtAnyRate(t *testing.T) {
+	const writes = 64
+	for delay, postponed := range map[time.Duration]bool{0: false, 400 * time.Millisecond: true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, began, unused := Credit{UnreservedBytes: writes << 14}, time.Now(), 0
+			reserve := func(bytes int) (*kringv1.ReserveBytesResponse, error) {
+				<-time.After(delay)
+				unused += bytes
+				return &kringv1.ReserveBytesResponse{PaceBytesPerSecond: uint64(delay)}, nil
 			}
-			left, unused, writes = left-size, unused-size, append(writes, write{time.Since(began), size})
-			require.GreaterOrEqual(t, unused, 0, "a write was not reserved")
-		}
-		require.Zero(t, unused)
-	})
-	return writes, left
-}
-
-func TestThrottledWritesLeaveEvenly(t *testing.T) {
-	for _, pace := range []float64{400 << 10, 1 << 20, 4 << 20} {
-		writes, left := spend(t, reserveStepBytes, uint64(pace))
-		require.Zero(t, left)
-		sent := 0.0
-		for _, w := range writes {
-			require.InDelta(t, sent/pace, w.at.Seconds(), burstDuration.Seconds())
-			require.LessOrEqual(t, float64(w.bytes), pace*burstDuration.Seconds())
-			sent += float64(w.bytes)
-		}
+			left := writes
+			for ; left > 0; left-- {
+				ok, err := c.Take(1<<14, reserve)
+				require.NoError(t, err)
+				if !ok {
+					break
+				}
+				unused -= 1 << 14
+				require.GreaterOrEqual(t, unused, 0, "a write was not reserved")
+			}
+			require.Zero(t, unused)
+			require.Equal(t, postponed, left > 0)
+			require.Equal(t, postponed, c.BesideClients())
+			require.Less(t, time.Since(began), 2*lifetime)
+		})
 	}
-}
-
-func TestFastWritesAreLargeAndNeverPause(t *testing.T) {
-	for _, pace := range []uint64{0, 64 << 20} {
-		writes, left := spend(t, 1<<20, pace)
-		require.Zero(t, left)
-		for _, w := range writes {
-			require.Equal(t, write{0, maxWriteBytes}, w)
-		}
-	}
-}
-
-func TestACallEndsInTimeAtAnyPace(t *testing.T) {
-	writes, left := spend(t, 1<<20, 1)
-	require.Positive(t, left)
-	require.Less(t, writes[len(writes)-1].at, 2*lifetime)
 }
 
 func TestNothingLeavesWithoutAReservation(t *testing.T) {
@@ -76,7 +46,7 @@ func TestNothingLeavesWithoutAReservation(t *testing.T) {
 			return &kringv1.ReserveBytesResponse{Postponed: failure == nil}, failure
 		}
 		for range 2 {
-			ok, err := c.Take(t.Context(), refuse, func(int) int { return 1 })
+			ok, err := c.Take(1, refuse)
 			require.ErrorIs(t, err, failure)
 			require.False(t, ok)
 		}
