@@ -170,7 +170,7 @@ type incomingSnapshot struct {
 }
 
 // moveWindowBytes bounds the memory of a stream: a few chunks. The joiner reads the next chunk only when it has stored
-// the previous one, so a slow disk slows the sender down. transit.SnapshotWindow protects a slow link.
+// the previous one, so a slow disk slows the sender down. flow.Background protects a slow link.
 const moveWindowBytes = 4 * budget.ChunkBytes
 
 func moveWindowOptions() []grpc.DialOption {

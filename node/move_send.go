@@ -11,11 +11,11 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/internal/flow/trickle"
 	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/node/internal/account"
 	"github.com/kringdb/kring/node/internal/budget"
-	"github.com/kringdb/kring/node/internal/transit"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -50,7 +50,7 @@ func (s peerServer) Snapshots(stream grpc.BidiStreamingServer[kringv1.SnapshotRe
 	if err != nil {
 		return err
 	}
-	window := transit.NewSnapshotWindow(s.delayReporter.minRTT(ring.NodeID(req.GetReplica().GetNodeId())))
+	window := flow.NewBackground(s.delayReporter.minRTT(ring.NodeID(req.GetReplica().GetNodeId())))
 	out := &snapshotSender{node: s.Node, stream: stream, window: window}
 	s.streamReceivers.Go(func() {
 		for receipt, err := stream.Recv(); err == nil; receipt, err = stream.Recv() { // an error ends the sender too
@@ -74,7 +74,7 @@ func (s peerServer) Snapshot(
 type snapshotSender struct {
 	node   *Node
 	stream grpc.ServerStreamingServer[kringv1.SnapshotChunk]
-	window *transit.SnapshotWindow // nil: the joiner sends no receipts
+	window *flow.Background // nil: the joiner sends no receipts
 	joiner ring.Replica
 
 	// Only the goroutine of sendAll uses these.
@@ -258,7 +258,7 @@ func (o *snapshotSender) send(id ring.PartitionID, snapshot store.Snapshot) (err
 
 func (o *snapshotSender) sendNow(s *outgoingSnapshot, chunk *kringv1.SnapshotChunk) error {
 	size := chunk.SizeVT()
-	chunk.WantsReceipt = o.window != nil && o.window.RecordSend(size)
+	chunk.WantsReceipt = o.window != nil && o.window.RecordSend(size, false)
 	o.sendsLastChunk.Store(chunk.Last)
 	if err := o.stream.Send(chunk); err != nil {
 		return kverr.FromGRPC(err)

@@ -76,11 +76,11 @@ func (r *restoreCall) restorePartition(ctx context.Context, id ring.PartitionID,
 	existed := 0
 	for len(indexes) > 0 {
 		parts, bytes := r.nextParts(indexes)
-		ok, err := c.Take(bytes+keyCostBytes*len(parts), reserve)
+		answer, err := c.Take(bytes+keyCostBytes*len(parts), reserve)
 		if err != nil {
 			return err
 		}
-		if !ok {
+		if answer.GetPostponed() {
 			break
 		}
 		indexes = indexes[len(parts):]
@@ -89,7 +89,7 @@ func (r *restoreCall) restorePartition(ctx context.Context, id ring.PartitionID,
 			existed += n
 			return err
 		}
-		if c.BesideClients() {
+		if answer.GetPaceBytesPerSecond() > 0 { // the cluster has clients
 			err = r.client.restoreWindow.Do(ctx, bytes, write)
 		} else {
 			err = write()

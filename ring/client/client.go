@@ -89,7 +89,7 @@ func newClient(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		cfg: cfg, coordinators: coordinators, cachedRing: cachedRing, refresher: newRefresher(coordinators, cachedRing),
-		retrySlots: newRetrySlots(cfg.MaxWaiting),
+		retrySlots: newRetrySlots(cfg.MaxWaiting), restoreWindow: credit.NewWindow(),
 	}
 	if _, err := rand.Read(c.requestIDPrefix[:]); err != nil {
 		return nil, fmt.Errorf("client: no randomness for request ids: %w", err)

@@ -142,6 +142,6 @@ func TestBackupsKeepToTheShareOnlyBesideClients(t *testing.T) {
 		b.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 64 * mib})
 		require.Zero(t, b.RateBesideClients())
 		require.InEpsilon(t, 10, takes(t, b, NoPartition, 640*mib).Seconds(), 0.03)
-		require.EqualValues(t, 64*mib, besideClients(32, 1).RateBesideClients(), "a large node reaches the limit of bytes")
+		require.EqualValues(t, 64*mib, besideClients(32, 1).RateBesideClients(), "a large node reaches the limit")
 	})
 }

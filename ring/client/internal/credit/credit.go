@@ -3,6 +3,7 @@
 package credit
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -23,47 +24,28 @@ type Credit struct {
 	UnreservedBytes int // bytes that are not reserved yet; set it before the first Take
 
 	mu             sync.Mutex
-	availableBytes int // bytes that are reserved and not used
-	postponed      bool
-	expiresAt      time.Time // lifetime after the first reservation
-	besideClients  bool
+	availableBytes int       // bytes that are reserved and not used
+	began          time.Time // of the first reservation
+	answer         *kringv1.ReserveBytesResponse
 }
 
-// Take reserves the cost of a write. It returns false if the write is postponed.
-func (c *Credit) Take(cost int, reserve Reserve) (bool, error) {
+// Take reserves the cost of a write, and returns the node's last answer. That may postpone the write.
+func (c *Credit) Take(cost int, reserve Reserve) (*kringv1.ReserveBytesResponse, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.postponed && c.availableBytes < cost {
-		if err := c.refill(cost, reserve); err != nil {
-			return false, err
+	switch {
+	case c.answer.GetPostponed() || c.availableBytes >= cost:
+	case c.answer != nil && time.Since(c.began) > lifetime:
+		c.answer = &kringv1.ReserveBytesResponse{Postponed: true}
+	default:
+		c.began = cmp.Or(c.began, time.Now())
+		step := max(cost-c.availableBytes, min(c.UnreservedBytes, reserveStepBytes))
+		answer, err := reserve(step)
+		if err != nil {
+			return nil, err
 		}
+		c.UnreservedBytes, c.availableBytes, c.answer = c.UnreservedBytes-step, c.availableBytes+step, answer
 	}
 	c.availableBytes -= cost
-	return !c.postponed, nil
-}
-
-// BesideClients reports whether the cluster had other clients at the last reservation.
-func (c *Credit) BesideClients() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.besideClients
-}
-
-// refill reserves enough for a write of that cost, or sets postponed.
-func (c *Credit) refill(cost int, reserve Reserve) error {
-	if c.expiresAt.IsZero() {
-		c.expiresAt = time.Now().Add(lifetime)
-	}
-	if time.Now().After(c.expiresAt) {
-		c.postponed = true
-		return nil
-	}
-	step := max(cost-c.availableBytes, min(c.UnreservedBytes, reserveStepBytes))
-	resp, err := reserve(step)
-	if err != nil {
-		return err
-	}
-	c.UnreservedBytes, c.availableBytes, c.postponed = c.UnreservedBytes-step, c.availableBytes+step, resp.GetPostponed()
-	c.besideClients = resp.GetPaceBytesPerSecond() > 0
-	return nil
+	return c.answer, nil
 }

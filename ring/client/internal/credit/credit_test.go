@@ -23,17 +23,17 @@ func TestACallEndsInTimeAtAnyRate(t *testing.T) {
 			}
 			left := writes
 			for ; left > 0; left-- {
-				ok, err := c.Take(1<<14, reserve)
+				answer, err := c.Take(1<<14, reserve)
 				require.NoError(t, err)
-				if !ok {
+				if answer.GetPostponed() {
 					break
 				}
+				require.EqualValues(t, delay, answer.GetPaceBytesPerSecond())
 				unused -= 1 << 14
 				require.GreaterOrEqual(t, unused, 0, "a write was not reserved")
 			}
 			require.Zero(t, unused)
 			require.Equal(t, postponed, left > 0)
-			require.Equal(t, postponed, c.BesideClients())
 			require.Less(t, time.Since(began), 2*lifetime)
 		})
 	}
@@ -46,9 +46,9 @@ func TestNothingLeavesWithoutAReservation(t *testing.T) {
 			return &kringv1.ReserveBytesResponse{Postponed: failure == nil}, failure
 		}
 		for range 2 {
-			ok, err := c.Take(1, refuse)
+			answer, err := c.Take(1, refuse)
 			require.ErrorIs(t, err, failure)
-			require.False(t, ok)
+			require.Equal(t, failure == nil, answer.GetPostponed())
 		}
 	}
 }

@@ -37,7 +37,7 @@ func (l *link) carry(bytes int) error {
 func TestWindowFillsALinkWithAShortQueue(t *testing.T) {
 	const writers, writes, bytes = 256, 40, 8 << 10
 	synctest.Test(t, func(t *testing.T) {
-		var w Window // each link follows a pause, so the round trip of the last one must not count
+		w := NewWindow() // each link follows a pause, so the round trip of the last one must not count
 		for _, l := range []*link{
 			{bytesPerSecond: 12e6, roundTrip: time.Millisecond},
 			{bytesPerSecond: 12e6, roundTrip: 50 * time.Millisecond},
@@ -54,20 +54,20 @@ func TestWindowFillsALinkWithAShortQueue(t *testing.T) {
 			}
 			group.Wait()
 			require.Greater(t, writers*writes*bytes/time.Since(began).Seconds(), 0.9*l.bytesPerSecond)
-			require.Less(t, l.longestQueue, 4*queueDelay+l.roundTrip)
-			<-time.After(2 * idleDuration)
+			require.Less(t, l.longestQueue, 40*time.Millisecond+l.roundTrip)
+			<-time.After(2 * time.Second)
 		}
 	})
 }
 
 func TestACanceledWriteLeavesItsTurnToTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var w Window
+		w := NewWindow()
 		ctx, cancel := context.WithCancel(t.Context())
 		stalled, results := make(chan error), make(chan error, 3)
 		for i, ctx := range []context.Context{t.Context(), ctx, t.Context()} {
 			go func() {
-				results <- w.Do(ctx, minWindowBytes, func() error {
+				results <- w.Do(ctx, 1<<20, func() error {
 					if i == 0 {
 						return <-stalled
 					}

@@ -1,4 +1,4 @@
-package transit
+package flow
 
 import (
 	"context"
@@ -25,12 +25,12 @@ func (l snapshotLink) run(t *testing.T, streams int) (used float64, longestQueue
 	var mu sync.Mutex
 	var senders, receipts sync.WaitGroup
 	began, freeAt, sent := time.Now(), time.Now(), 0
-	send := func(w *SnapshotWindow, bytes int) {
+	send := func(w *Background, bytes int) {
 		mu.Lock()
 		defer mu.Unlock()
 		queue := max(time.Until(freeAt), 0) + time.Duration(float64(bytes)/l.rate*float64(time.Second))
 		freeAt, longestQueue, sent = time.Now().Add(queue), max(longestQueue, queue), sent+bytes
-		if w.RecordSend(bytes) {
+		if w.RecordSend(bytes, false) {
 			receipts.Go(func() {
 				<-time.After(queue + l.roundTrip + l.busy)
 				w.HandleReceipt(map[bool]time.Duration{false: l.busy}[l.hidesBusy])
@@ -40,7 +40,7 @@ func (l snapshotLink) run(t *testing.T, streams int) (used float64, longestQueue
 	for range streams {
 		senders.Go(func() {
 			for time.Since(began) < duration {
-				w := NewSnapshotWindow(l.roundTrip)
+				w := NewBackground(l.roundTrip)
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 				for room, err := w.Await(ctx); err == nil && ctx.Err() == nil; room, err = w.Await(ctx) {
 					send(w, min(room, 128<<10))
