@@ -13,7 +13,6 @@ import (
 	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/internal/stall"
 	"github.com/kringdb/kring/node/internal/budget"
-	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -106,12 +105,7 @@ func (d *delayReporter) addToHeartbeat(req *kringv1.HeartbeatRequest, e *engine,
 		MovesCpuPercent: percent(min(moves.TakeCPUTime(), cpu-d.cpuAtLastReport)),
 		Millicores:      uint32(1000 * stats.cores),
 	}
-	ownCores := stats.cores
-	if stats.coreSet != nil { // otherwise, each node of a machine would claim all its idle time
-		nodes := 1 + host.OtherNodes(t, ring.NodeID(req.GetId()))
-		ownCores = min(ownCores, float64(stats.coreSet.GetCores())/float64(nodes))
-	}
-	moves.ObserveCPU(stats.cores, ownCores, unavailableCPU(req.Delays, stats.coreSet))
+	moves.ObserveCPU(stats.cores, unavailableCPU(req.Delays, stats.coreSet))
 	bytes := max(d.networkMeter.Sent.Swap(0), d.networkMeter.Received.Swap(0))
 	req.Delays.NetworkKilobytes = uint32(float64(bytes)/1000/passed.Seconds()) + 1
 	// In a large cluster, the followers of this node's partitions matter most.

@@ -46,10 +46,8 @@ type engine struct {
 	expiryMu     sync.Mutex  // held during a round of expiry; locked before mu
 	expiryActive atomic.Bool // keys have expired in the last rounds
 	expiryRounds int         // rounds that found expired keys; guarded by expiryMu
-	// isPaused reports whether the expiry of a key must wait for an export.
-	isPaused    func(key []byte) bool
-	expiryDelay prometheus.Histogram
-	expiredKeys atomic.Uint64 // see countExpired
+	expiryDelay  prometheus.Histogram
+	expiredKeys  atomic.Uint64 // see countExpired
 
 	feeds feed.Server
 

@@ -127,11 +127,7 @@ func (e *engine) expirePartition(p ring.PartitionID, before uint64, limit int) (
 	}
 	ev := replica.Expire{Partition: p, Mark: mark, Next: next}
 	for _, x := range due {
-		if e.isPaused([]byte(x.Key)) {
-			ev.Next = before // the partition stays due
-		} else {
-			ev.Keys = append(ev.Keys, replica.Expiring{Key: x.Key, Millis: x.Millis})
-		}
+		ev.Keys = append(ev.Keys, replica.Expiring{Key: x.Key, Millis: x.Millis})
 	}
 	if primary && len(due) > 0 {
 		s.delay = time.Duration(before-due[0].Millis) * time.Millisecond

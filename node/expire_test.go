@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -146,18 +147,31 @@ func TestListingsOmitExpiredKeys(t *testing.T) {
 	require.Equal(t, 5, present)
 }
 
-// TestVirtualExpiryWaitsOnlyForItsOwnExport: keys that expire without a break would leave an export no moment.
-func TestVirtualExpiryWaitsOnlyForItsOwnExport(t *testing.T) {
+// TestVirtualLogsWithoutExpiries: keys that expire without a break would otherwise leave an export no moment.
+func TestVirtualLogsWithoutExpiries(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1})
 		v.healthy()
 		cl := v.client()
-		mustPut(t, cl, "exported/key", "value", client.TTL(time.Second))
-		mustPut(t, cl, "other/key", "value", client.TTL(time.Second))
-		require.NoError(t, v.members[0].node.fence.Pause(1, []byte("exported/"), 3*time.Second))
-		v.pass(2500 * time.Millisecond)
-		require.EqualValues(t, 1, v.keys())
-		v.pass(time.Second)
-		require.Zero(t, v.keys())
+		mustPut(t, cl, "deleted", "value")
+		put, err := cl.Put(t.Context(), []byte("expired"), nil, client.TTL(time.Second))
+		require.NoError(t, err)
+		v.pass(2 * time.Second)
+		deleted, err := cl.Delete(t.Context(), []byte("deleted"))
+		require.NoError(t, err)
+		b, err := cl.Backups()
+		require.NoError(t, err)
+		for without, want := range map[bool]int{false: 2, true: 1} {
+			r := &kringv1.LogRange{Since: put.Version, MarkSeq: put.Version, Until: deleted.Version}
+			r.WithoutExpiries = without
+			resp, err := b.ReadLogs(t.Context(), &kringv1.ReadLogsRequest{
+				ClusterId: cl.Table().Settings.ClusterID, Ranges: []*kringv1.LogRange{r},
+			})
+			require.NoError(t, err)
+			var changes kringv1.BackupRecords
+			require.NoError(t, changes.UnmarshalVT(resp.GetPages()[0].GetRecords()))
+			require.Len(t, changes.GetRecords(), want)
+			require.Equal(t, "deleted", string(changes.GetRecords()[0].GetKey()))
+		}
 	})
 }

@@ -51,7 +51,7 @@ func (n *Node) createSideJobs() {
 
 // connectFence gives package fence what it needs of the engine.
 func connectFence(s *fence.Server, e *engine, checkCluster func(context.Context) error) {
-	s.CheckCluster, e.isPaused = checkCluster, s.IsPaused
+	s.CheckCluster = checkCluster
 	s.LogStatuses = func() (logs []replica.Status) {
 		e.withCore(func(_ replica.Time, core *replica.Core) { logs = core.Status() })
 		return logs

@@ -37,7 +37,7 @@ func (b Backups) RestoreKeys(ctx context.Context, req *kringv1.RestoreKeysReques
 		p := &t.Partitions[ring.PartitionOf(record.GetKey(), t.Settings.Partitions)]
 		indexes[p.ID] = append(indexes[p.ID], uint32(i))
 		if credits[p.Primary.Node] == nil {
-			credits[p.Primary.Node] = new(credit.Credit)
+			credits[p.Primary.Node] = &credit.Credit{Window: b.client.restoreWindows.Of(p.Primary.Node)}
 		}
 		credits[p.Primary.Node].UnreservedBytes += record.SizeVT() + keyCostBytes
 	}
@@ -90,7 +90,7 @@ func (r *restoreCall) restorePartition(ctx context.Context, id ring.PartitionID,
 			return err
 		}
 		if answer.GetPaceBytesPerSecond() > 0 { // the cluster has clients
-			err = r.client.restoreWindow.Do(ctx, bytes, write)
+			err = c.Window.Do(ctx, bytes, write)
 		} else {
 			err = write()
 		}

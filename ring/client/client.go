@@ -37,7 +37,7 @@ type Client struct {
 	retrySlots     *retrySlots
 	contendedKeys  contendedKeys
 	feeds          *feedManager
-	restoreWindow  credit.Window
+	restoreWindows credit.Windows
 	reporter       *callReporter // nil in a gateway
 	nearChooser    *near.Chooser // nil: the client has no zone
 
@@ -89,7 +89,7 @@ func newClient(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		cfg: cfg, coordinators: coordinators, cachedRing: cachedRing, refresher: newRefresher(coordinators, cachedRing),
-		retrySlots: newRetrySlots(cfg.MaxWaiting), restoreWindow: credit.NewWindow(),
+		retrySlots: newRetrySlots(cfg.MaxWaiting),
 	}
 	if _, err := rand.Read(c.requestIDPrefix[:]); err != nil {
 		return nil, fmt.Errorf("client: no randomness for request ids: %w", err)

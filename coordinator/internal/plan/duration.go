@@ -61,7 +61,7 @@ func (m *Moves) EstimateDuration(
 		for _, node := range [...]ring.NodeID{primary.Node, mv.To.Node} {
 			cores := m.firstReportedCPUQuota(node, primary.Node)
 			if clients {
-				cores *= cpuShare(node)
+				cores *= cpuShare(node) * m.ownCPUPart(primary.Node)
 			}
 			work.add(node, uint64(float64(mv.Bytes+movecost.CopyCPUBytes)/cores))
 		}

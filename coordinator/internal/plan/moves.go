@@ -47,6 +47,7 @@ type Moves struct {
 	tableVersion       uint64                   // version of the partition map at the last Look
 	hasClients, moving bool                     // at the last update of the throttle
 	futureFollowers    map[ring.NodeID][]uint32 // see SetFutureFollowers
+	nodesOnCores       map[uint64]int           // by the ID of a set of cores, at the last Look
 	settings           *kringv1.Rebalance
 	rereplications     map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by sender and joiner; sorted
 	urgency            urgency
@@ -172,7 +173,11 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	m.lastRefresh, m.tableVersion, m.settings, m.rereplications = now, t.Version, settings, rereplications
 	m.urgency, m.accounts = m.maxUrgency(needs, now), m.currentAccounts(now)
 	m.pace.setMoveAccounts(m.accounts)
+	m.nodesOnCores = map[uint64]int{}
 	for id, n := range m.nodes {
+		if now.Sub(n.lastHeartbeat) <= moveReportTTL {
+			m.nodesOnCores[n.times.delays.GetWork().GetCoreSet().GetId()]++
+		}
 		if now.Sub(n.lastHeartbeat) > nodeExpiry && t.Member(id) == nil {
 			delete(m.nodes, id)
 			m.bottleneck = bottleneck{}
@@ -289,9 +294,21 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 		Throttled:            m.throttle.rateShare < 1,
 	}
 	if m.hasClients {
-		limits.TimePermille = 1
+		limits.TimePermille, limits.SharedCpu = 1, float32(1-m.ownCPUPart(id))
 	}
 	return limits
+}
+
+// ownCPUPart returns the part of its CPU quota that a node has if the nodes on its cores divide them. Each would
+// otherwise claim all idle time for its moves. The caller must hold mu.
+func (m *Moves) ownCPUPart(id ring.NodeID) float64 {
+	n := m.nodes[id]
+	if n == nil || n.times.delays.GetWork().GetCoreSet().GetCores() == 0 {
+		return 1
+	}
+	set := n.times.delays.GetWork().GetCoreSet()
+	own := float64(set.GetCores()) / float64(max(m.nodesOnCores[set.GetId()], 1))
+	return min(1000*own/float64(n.times.delays.GetMillicores()), 1)
 }
 
 // Report adds the moves and the state of the throttle to resp. A move has a reason only if its partition lacks

@@ -230,3 +230,21 @@ func TestGatherFor(t *testing.T) {
 		require.Equal(t, want, m.GatherFor())
 	}
 }
+
+func TestOnlyNodesOnTheSameCoresDivideThem(t *testing.T) {
+	m, table := NewMoves(), fiveNodes(t, 16)
+	for id, n := range map[string]struct {
+		set        uint64
+		millicores uint32
+	}{"n1": {1, 4000}, "n2": {1, 4000}, "n3": {1, 4000}, "n4": {1, 500}, "n5": {2, 4000}} {
+		work := &kringv1.Work{CoreSet: &kringv1.CoreSet{Id: n.set, Cores: 4}}
+		delays := &kringv1.Delays{Millicores: n.millicores, Work: work}
+		m.Heard(&kringv1.HeartbeatRequest{Id: id, Delays: delays}, movesBegun)
+	}
+	m.Look(table, viewOf(table, Healthy), state.WithDefaults(nil), movesBegun)
+	m.hasClients = true
+	require.EqualValues(t, 0.75, m.Limits("n1").GetSharedCpu())
+	require.Zero(t, m.Limits("n4").GetSharedCpu(), "its quota is below its part")
+	require.Zero(t, m.Limits("n5").GetSharedCpu(), "it has other cores")
+	require.Zero(t, m.Limits("n6").GetSharedCpu(), "it has not reported")
+}

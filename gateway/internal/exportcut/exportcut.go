@@ -4,6 +4,8 @@
 // the state of its positions, so it reads the positions twice. If the logs have no change of its keys in between, those
 // keys had that state when the first reading had ended, and the second had not begun.
 //
+// Expiry is no change: no client can tell when the log deletes a key whose time is up, and no pause would stop it.
+//
 // A transaction may have written some partitions before the first reading, and write others after the second. So in
 // between, the export waits until the transactions that were decided before are complete.
 package exportcut
@@ -142,6 +144,7 @@ func (c *Cutter) mayHaveChanged(ctx context.Context, first, last *kringv1.Backup
 			return true, nil
 		case from.GetSeq() < to.GetSeq():
 			r := &kringv1.LogRange{Partition: uint32(id), Since: from.Seq, Until: to.Seq, MarkSeq: from.Seq}
+			r.WithoutExpiries = true
 			req.Ranges, ranges[r.Partition] = append(req.Ranges, r), r
 		}
 	}

@@ -88,6 +88,9 @@ func (m *model) Positions(_ context.Context, req *kringv1.BackupPositionsRequest
 func (m *model) ReadLogs(_ context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error) {
 	r := req.Ranges[m.random.IntN(len(req.Ranges))]
 	entry := &kringv1.BackupRecord{Key: []byte(m.logs[r.Partition][r.Since])}
+	if !r.GetWithoutExpiries() { // some exported key expires all the time
+		entry.Key = []byte("p/session")
+	}
 	records, err := (&kringv1.BackupRecords{Records: []*kringv1.BackupRecord{entry}}).MarshalVT()
 	page := &kringv1.LogPage{Partition: r.Partition, Seq: r.Since + 1, Records: records}
 	return &kringv1.LogPages{Pages: []*kringv1.LogPage{page}}, err

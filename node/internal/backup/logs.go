@@ -69,7 +69,7 @@ func readRange(history store.Historian, r *kringv1.LogRange, left *int) (*kringv
 		if len(encoded) == 0 {
 			return nil, errHistoryPending
 		}
-		last, read, err := collectChanges(changes, encoded)
+		last, read, err := collectChanges(changes, encoded, !r.GetWithoutExpiries())
 		if err != nil {
 			return nil, err
 		}

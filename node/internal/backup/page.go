@@ -154,7 +154,7 @@ func (p *page) readLog(historian store.Historian, req *kringv1.ReadPageRequest) 
 		return err
 	}
 	changes := make(map[string]*kringv1.BackupRecord)
-	last, read, err := collectChanges(changes, encoded)
+	last, read, err := collectChanges(changes, encoded, true)
 	if err != nil {
 		return err
 	}
@@ -163,10 +163,12 @@ func (p *page) readLog(historian store.Historian, req *kringv1.ReadPageRequest) 
 }
 
 // collectChanges adds the changes of encoded entries. It returns the last entry, and the size of all.
-func collectChanges(changes map[string]*kringv1.BackupRecord, encoded [][]byte) (last entry.Entry, size int, err error) {
+func collectChanges(
+	changes map[string]*kringv1.BackupRecord, encoded [][]byte, withExpiries bool,
+) (last entry.Entry, size int, err error) {
 	for i := 0; i < len(encoded) && err == nil; i++ {
 		size += len(encoded[i])
-		if err = entry.Decode(encoded[i], &last); err == nil {
+		if err = entry.Decode(encoded[i], &last); err == nil && (withExpiries || last.Op != entry.OpExpire) {
 			err = collectEntryChanges(changes, &last)
 		}
 	}

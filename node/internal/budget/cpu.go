@@ -26,12 +26,12 @@ const (
 )
 
 // ObserveCPU sets the CPU time that moves get beside clients. cores is the node's quota, and busy is the part of it
-// that moves could not have used in the last second. ownCores is less than cores if other nodes use them too. The share
-// goes halfway to its new value, because an error in the estimate of the moves' own time would otherwise make it swing.
-func (b *Budget) ObserveCPU(cores, ownCores, busy float64) {
+// that moves could not have used in the last second. The share goes halfway to its new value, because an error in the
+// estimate of the moves' own time would otherwise make it swing.
+func (b *Budget) ObserveCPU(cores, busy float64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.cores, b.cpuShare = cores, (b.cpuShare+movecost.Share(busy)*ownCores/cores)/2
+	b.cores, b.cpuShare = cores, (b.cpuShare+movecost.Share(busy)*float64(1-b.currentLimits.GetSharedCpu()))/2
 	b.applyCPUShare()
 }
 

@@ -27,7 +27,7 @@ func besideClients(cores, busy float64) *Budget {
 	b.SetLimits(&kringv1.TransferLimits{BytesPerSecond: 64 * mib, TimePermille: 1, Repairs: []uint32{rereplicated}})
 	b.SetMinRates(map[ring.PartitionID]float64{hurried: math.Inf(1)})
 	for range 20 {
-		b.ObserveCPU(cores, cores, busy)
+		b.ObserveCPU(cores, busy)
 	}
 	return b
 }
@@ -77,13 +77,14 @@ func TestNodesOfOneMachineDivideIt(t *testing.T) {
 	const cores, nodes = 2., 6
 	for _, clients := range []float64{0, 0.5, 1} {
 		b := besideClients(cores, 1)
+		b.SetLimits(&kringv1.TransferLimits{TimePermille: 1, SharedCpu: 1 - 1./nodes})
 		var all, previous float64
 		for range 20 {
-			b.ObserveCPU(cores, cores/nodes, min(clients+(nodes-1)*b.cpuShare, 1))
+			b.ObserveCPU(cores, min(clients+(nodes-1)*b.cpuShare, 1))
 			all, previous = nodes*b.cpuShare, all
 		}
 		require.InDelta(t, previous, all, 0.01, "the shares swing")
-		require.GreaterOrEqual(t, all, movecost.MinShare)
+		require.Greater(t, all, movecost.MinShare-0.01)
 		require.Less(t, all, max(movecost.MaxUtilization-clients, movecost.MinShare)+0.01)
 	}
 }

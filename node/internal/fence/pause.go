@@ -10,8 +10,7 @@ import (
 )
 
 // An export needs an instant in which its keys do not change. If clients leave none, it pauses their writes to its
-// prefix, and expiry in the background. It proves that instant by the logs, so a pause may miss writes, or end
-// early.
+// prefix. It proves that instant by the logs, so a pause may miss writes, or end early.
 
 const maxPauses = 32
 
@@ -51,11 +50,8 @@ func (g *Gate) currentPauses() []pause {
 	return nil
 }
 
-// IsPaused reports whether an export waits for an instant in which a key does not change.
-func (g *Gate) IsPaused(key []byte) bool {
-	return slices.ContainsFunc(g.currentPauses(), func(p pause) bool { return bytes.HasPrefix(key, p.prefix) })
-}
-
 func (g *Gate) isPaused(write *kringv1.Request) bool {
-	return len(g.currentPauses()) > 0 && touches(write, g.IsPaused)
+	return slices.ContainsFunc(g.currentPauses(), func(p pause) bool {
+		return touches(write, func(key []byte) bool { return bytes.HasPrefix(key, p.prefix) })
+	})
 }

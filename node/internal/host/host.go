@@ -5,7 +5,6 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store"
@@ -24,19 +23,4 @@ type Host struct {
 	Table           func() *ring.Table          // nil: the node has no partition map yet
 	IsClusterFormed func() bool                 // the partition map is that of a formed cluster
 	PartitionCount  func() uint32               // 0: not known yet
-}
-
-// OtherNodes returns how many other nodes run on the machine of self, by their addresses.
-func OtherNodes(t *ring.Table, self ring.NodeID) (nodes int) {
-	if t == nil {
-		return 0
-	}
-	own := t.Member(self)
-	for i := 0; own != nil && i < len(t.Members); i++ {
-		m := &t.Members[i]
-		if m.Node != self && m.State != ring.MemberDown && traffic.Host(m.Address) == traffic.Host(own.Address) {
-			nodes++
-		}
-	}
-	return nodes
 }

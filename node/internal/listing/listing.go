@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store"
@@ -47,10 +48,21 @@ func New(h host.Host, scanner store.Scanner) *Reader {
 // nodesOnHost returns how many nodes divide the processors of this host. A listing runs on all of them at once.
 func (r *Reader) nodesOnHost() int {
 	if t := r.node.Table(); t != r.lastTable.Load() {
-		r.colocatedNodes.Store(int64(host.OtherNodes(t, r.node.Self().Node)))
+		r.colocatedNodes.Store(countColocatedNodes(t, r.node.Self().Node))
 		r.lastTable.Store(t)
 	}
 	return 1 + int(r.colocatedNodes.Load())
+}
+
+func countColocatedNodes(t *ring.Table, self ring.NodeID) (nodes int64) {
+	own := t.Member(self)
+	for i := 0; own != nil && i < len(t.Members); i++ {
+		m := &t.Members[i]
+		if m.Node != self && m.State != ring.MemberDown && traffic.Host(m.Address) == traffic.Host(own.Address) {
+			nodes++
+		}
+	}
+	return nodes
 }
 
 var errCostly = errors.New("the listing is costly")

@@ -894,13 +894,14 @@ func (x *ReadLogsRequest) GetRanges() []*LogRange {
 
 // LogRange asks for the entries after since, up to until. If both are equal, it asks only for the entry at mark_seq.
 type LogRange struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Since         uint64                 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
-	Until         uint64                 `protobuf:"varint,3,opt,name=until,proto3" json:"until,omitempty"`                    // committed
-	MarkSeq       uint64                 `protobuf:"varint,4,opt,name=mark_seq,json=markSeq,proto3" json:"mark_seq,omitempty"` // of the caller's mark; at least since
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Partition       uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Since           uint64                 `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`
+	Until           uint64                 `protobuf:"varint,3,opt,name=until,proto3" json:"until,omitempty"`                                            // committed
+	MarkSeq         uint64                 `protobuf:"varint,4,opt,name=mark_seq,json=markSeq,proto3" json:"mark_seq,omitempty"`                         // of the caller's mark; at least since
+	WithoutExpiries bool                   `protobuf:"varint,5,opt,name=without_expiries,json=withoutExpiries,proto3" json:"without_expiries,omitempty"` // leave out the deletions of keys that have expired
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *LogRange) Reset() {
@@ -959,6 +960,13 @@ func (x *LogRange) GetMarkSeq() uint64 {
 		return x.MarkSeq
 	}
 	return 0
+}
+
+func (x *LogRange) GetWithoutExpiries() bool {
+	if x != nil {
+		return x.WithoutExpiries
+	}
+	return false
 }
 
 // LogPages has a page for some of the ranges, and from a gateway for at least one. The caller asks again for the rest.
@@ -1274,7 +1282,7 @@ func (x *ReserveBytesRequest) GetBytes() uint32 {
 type ReserveBytesResponse struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Postponed          bool                   `protobuf:"varint,1,opt,name=postponed,proto3" json:"postponed,omitempty"`                                                 // nothing was reserved: ask again
-	PaceBytesPerSecond uint64                 `protobuf:"varint,2,opt,name=pace_bytes_per_second,json=paceBytesPerSecond,proto3" json:"pace_bytes_per_second,omitempty"` // the throttle has lowered the limit, so spend the bytes evenly at this rate; 0: at once
+	PaceBytesPerSecond uint64                 `protobuf:"varint,2,opt,name=pace_bytes_per_second,json=paceBytesPerSecond,proto3" json:"pace_bytes_per_second,omitempty"` // the node's limit beside clients; 0: the cluster has no clients
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -2483,12 +2491,13 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\x0fReadLogsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12*\n" +
-	"\x06ranges\x18\x02 \x03(\v2\x12.kring.v1.LogRangeR\x06ranges\"o\n" +
+	"\x06ranges\x18\x02 \x03(\v2\x12.kring.v1.LogRangeR\x06ranges\"\x9a\x01\n" +
 	"\bLogRange\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x04R\x05since\x12\x14\n" +
 	"\x05until\x18\x03 \x01(\x04R\x05until\x12\x19\n" +
-	"\bmark_seq\x18\x04 \x01(\x04R\amarkSeq\"3\n" +
+	"\bmark_seq\x18\x04 \x01(\x04R\amarkSeq\x12)\n" +
+	"\x10without_expiries\x18\x05 \x01(\bR\x0fwithoutExpiries\"3\n" +
 	"\bLogPages\x12'\n" +
 	"\x05pages\x18\x01 \x03(\v2\x11.kring.v1.LogPageR\x05pages\"\x81\x02\n" +
 	"\aLogPage\x12\x1c\n" +

@@ -812,6 +812,16 @@ func (m *LogRange) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.WithoutExpiries {
+		i--
+		if m.WithoutExpiries {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
+	}
 	if m.MarkSeq != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MarkSeq))
 		i--
@@ -2439,6 +2449,9 @@ func (m *LogRange) SizeVT() (n int) {
 	}
 	if m.MarkSeq != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.MarkSeq))
+	}
+	if m.WithoutExpiries {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4947,6 +4960,26 @@ func (m *LogRange) unmarshalVTUnsafeDepth(dAtA []byte, dEpTh int) error {
 					break
 				}
 			}
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field WithoutExpiries", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.WithoutExpiries = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -1265,7 +1265,8 @@ type TransferLimits struct {
 	Transfers            uint32                 `protobuf:"varint,3,opt,name=transfers,proto3" json:"transfers,omitempty"`                                                       // streams of snapshots received at once; 0: the node's own default.
 	Repairs              []uint32               `protobuf:"varint,4,rep,packed,name=repairs,proto3" json:"repairs,omitempty"`                                                    // partitions of this node that count as repair; sorted
 	TimePermille         uint32                 `protobuf:"varint,5,opt,name=time_permille,json=timePermille,proto3" json:"time_permille,omitempty"`                             // positive: there are clients.
-	Throttled            bool                   `protobuf:"varint,7,opt,name=throttled,proto3" json:"throttled,omitempty"`                                                       // the throttle has lowered the rates for the sake of clients
+	Throttled            bool                   `protobuf:"varint,7,opt,name=throttled,proto3" json:"throttled,omitempty"`                                                       // for nodes of 0.14.0: the throttle has lowered the rates for the sake of clients
+	SharedCpu            float32                `protobuf:"fixed32,20,opt,name=shared_cpu,json=sharedCpu,proto3" json:"shared_cpu,omitempty"`                                    // the part of the node's CPU quota that other nodes on the same cores may claim
 	FutureFollowers      []uint32               `protobuf:"varint,8,rep,packed,name=future_followers,json=futureFollowers,proto3" json:"future_followers,omitempty"`             // partitions that this node will join, but not as their primary; sorted
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -1341,6 +1342,13 @@ func (x *TransferLimits) GetThrottled() bool {
 		return x.Throttled
 	}
 	return false
+}
+
+func (x *TransferLimits) GetSharedCpu() float32 {
+	if x != nil {
+		return x.SharedCpu
+	}
+	return 0
 }
 
 func (x *TransferLimits) GetFutureFollowers() []uint32 {
@@ -3353,14 +3361,16 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\awall_to\x18\x02 \x01(\x03R\x06wallTo\x12\x1b\n" +
 	"\tkept_from\x18\x03 \x01(\x03R\bkeptFrom\x12\x17\n" +
 	"\akept_to\x18\x04 \x01(\x03R\x06keptTo\x12\x14\n" +
-	"\x05early\x18\x05 \x01(\bR\x05early\"\xa3\x02\n" +
+	"\x05early\x18\x05 \x01(\bR\x05early\"\xc2\x02\n" +
 	"\x0eTransferLimits\x12(\n" +
 	"\x10bytes_per_second\x18\x01 \x01(\x04R\x0ebytesPerSecond\x125\n" +
 	"\x17repair_bytes_per_second\x18\x02 \x01(\x04R\x14repairBytesPerSecond\x12\x1c\n" +
 	"\ttransfers\x18\x03 \x01(\rR\ttransfers\x12\x18\n" +
 	"\arepairs\x18\x04 \x03(\rR\arepairs\x12#\n" +
 	"\rtime_permille\x18\x05 \x01(\rR\ftimePermille\x12\x1c\n" +
-	"\tthrottled\x18\a \x01(\bR\tthrottled\x12)\n" +
+	"\tthrottled\x18\a \x01(\bR\tthrottled\x12\x1d\n" +
+	"\n" +
+	"shared_cpu\x18\x14 \x01(\x02R\tsharedCpu\x12)\n" +
 	"\x10future_followers\x18\b \x03(\rR\x0ffutureFollowersJ\x04\b\x06\x10\aJ\x04\bZ\x10[\"\x97\x01\n" +
 	"\tMoveTimes\x12\x1f\n" +
 	"\vrate_micros\x18\x01 \x01(\x04R\n" +

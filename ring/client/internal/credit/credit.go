@@ -22,6 +22,7 @@ type Reserve func(bytes int) (*kringv1.ReserveBytesResponse, error)
 // Credit is what one call of a restore may write to one node. Its methods are safe for concurrent use.
 type Credit struct {
 	UnreservedBytes int // bytes that are not reserved yet; set it before the first Take
+	Window          Window
 
 	mu             sync.Mutex
 	availableBytes int       // bytes that are reserved and not used

@@ -2,19 +2,25 @@ package credit
 
 import (
 	"context"
+	"sync"
 
 	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 )
 
-// Window keeps the restores of a client from filling the queues of its links.
+// Window keeps a client's restores from filling the queues on the way to one node.
 type Window chan *flow.Background // a write takes the only element while it waits for room
 
-// NewWindow returns an empty Window.
-func NewWindow() Window {
+// Windows has a Window for each node, so that one that fails delays no other. The zero value is ready for use.
+type Windows struct{ byNode sync.Map }
+
+// Of returns the window of a node.
+func (all *Windows) Of(node ring.NodeID) Window {
 	w := make(Window, 1)
 	w <- flow.NewBackground(0)
-	return w
+	known, _ := all.byNode.LoadOrStore(node, w)
+	return known.(Window)
 }
 
 // Do calls write once the window has room. It is safe for concurrent use.

@@ -37,7 +37,7 @@ func (l *link) carry(bytes int) error {
 func TestWindowFillsALinkWithAShortQueue(t *testing.T) {
 	const writers, writes, bytes = 256, 40, 8 << 10
 	synctest.Test(t, func(t *testing.T) {
-		w := NewWindow() // each link follows a pause, so the round trip of the last one must not count
+		w := new(Windows).Of("n1") // each link follows a pause, so the round trip of the last one must not count
 		for _, l := range []*link{
 			{bytesPerSecond: 12e6, roundTrip: time.Millisecond},
 			{bytesPerSecond: 12e6, roundTrip: 50 * time.Millisecond},
@@ -62,7 +62,7 @@ func TestWindowFillsALinkWithAShortQueue(t *testing.T) {
 
 func TestACanceledWriteLeavesItsTurnToTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := NewWindow()
+		w := new(Windows).Of("n1")
 		ctx, cancel := context.WithCancel(t.Context())
 		stalled, results := make(chan error), make(chan error, 3)
 		for i, ctx := range []context.Context{t.Context(), ctx, t.Context()} {
