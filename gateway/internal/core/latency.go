@@ -92,8 +92,10 @@ func (l *latencies) collectPending(now time.Time) *kringv1.LatencyCounts {
 		taken := s.histogram
 		s.histogram = l.spareHistogram
 		s.mu.Unlock()
-		_ = l.pending.Merge(taken) // all histograms have the same range, so nothing is dropped
-		taken.Reset()
+		if taken.TotalCount() > 0 { // an idle gateway need not clear its memory
+			_ = l.pending.Merge(taken) // all histograms have the same range, so nothing is dropped
+			taken.Reset()
+		}
 		l.spareHistogram = taken
 	}
 	l.pendingFailures += l.failures.Swap(0)
@@ -106,6 +108,9 @@ func (l *latencies) collectPending(now time.Time) *kringv1.LatencyCounts {
 	}
 	counts := &kringv1.LatencyCounts{
 		OverMillis: uint64(max(over.Milliseconds(), 0)), Failed: l.pendingFailures, Untimed: l.pendingUntimed,
+	}
+	if l.pending.TotalCount() == 0 { // Distribution allocates all bars, also the empty ones
+		return counts
 	}
 	for _, bar := range l.pending.Distribution() {
 		if bar.Count > 0 {
