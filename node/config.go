@@ -43,6 +43,8 @@ type Config struct {
 	Cores func() float64
 	// CoreSet measures the cores on which the process runs, since its last call. It may be nil, or return nil.
 	CoreSet func() *kringv1.CoreSet
+	// DiskID is the same for all nodes whose stores share a file system. 0: not known.
+	DiskID uint64
 	// Phase aligns the node's timers with each other, and with those of gossip. The zero Phase aligns none.
 	Phase phase.Phase
 	// AuditWrites has the prefixes below which the node logs each write of a Go client. Gateways log those of their clients.

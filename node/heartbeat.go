@@ -106,7 +106,7 @@ func (n *Node) buildHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 	if req.Delays != nil {
 		n.diskReads.disk.SetSchedulingDelay(n.delayReporter.schedulingDelay())
 		next.work = readWorkTotals(n, &stats, next.at)
-		req.Delays.Work = next.work.since(&last.work, stats.coreSet)
+		req.Delays.Work = next.work.since(&last.work, stats.coreSet, n.cfg.DiskID)
 	}
 	n.repairer.Report(req, stats.Stats)
 	*last = next

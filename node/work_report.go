@@ -1,7 +1,6 @@
 package node
 
 import (
-	"math/rand/v2"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,9 +9,6 @@ import (
 	"github.com/kringdb/kring/internal/stall"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
-
-// processID tells the coordinators which nodes report the CPU time of the same process, as in kring dev.
-var processID = rand.Uint64() | 1
 
 // workTotals counts a node's work since its start. The coordinators estimate from its growth how full the node is.
 type workTotals struct {
@@ -36,7 +32,7 @@ func readWorkTotals(n *Node, stats *statsSample, now time.Time) workTotals {
 }
 
 // since returns the rates after an earlier reading, or nil if there was none.
-func (t *workTotals) since(earlier *workTotals, cores *kringv1.CoreSet) *kringv1.Work {
+func (t *workTotals) since(earlier *workTotals, cores *kringv1.CoreSet, disk uint64) *kringv1.Work {
 	if earlier.at.IsZero() {
 		return nil
 	}
@@ -50,7 +46,8 @@ func (t *workTotals) since(earlier *workTotals, cores *kringv1.CoreSet) *kringv1
 		Frames:       rate(t.frames - earlier.frames),
 		UsedCores:    rate((t.cpuTime - earlier.cpuTime).Seconds()),
 		DiskTime:     rate((t.diskTime - earlier.diskTime).Seconds()),
-		Process:      processID,
+		Process:      stall.ProcessID,
+		Disk:         disk,
 		CoreSet:      cores,
 	}
 }

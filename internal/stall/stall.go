@@ -101,6 +101,9 @@ func (m *Meter) TotalStalls(minLag, window time.Duration, now time.Time) (total 
 	return total, count
 }
 
+// ProcessID tells the coordinators which members report the CPU time of the same process, as in kring dev.
+var ProcessID = rand.Uint64() | 1
+
 // CPU returns the CPU time that this process has used, and the number of cores that it may use. The time is 0 if the system does
 // not report it.
 func CPU() (used time.Duration, cores int) {

@@ -94,7 +94,7 @@ func (m *Member) serveHTTP(
 		return nil, err
 	}
 	m.onClose(coordinators.Close)
-	b := &backend{coordinators: coordinators, gossip: m.gossip}
+	b := &backend{coordinators: coordinators, gossip: m.gossip, work: gatewayWork{meter: new(resources.CoreSetMeter)}}
 	config := gatewayConfig(c, h, l, advertised)
 	if config.RedisListener, err = m.listenRedis(c, &h); err != nil {
 		return nil, err
@@ -192,14 +192,18 @@ type backend struct {
 	gossip           *gossip.Gossip
 	client           atomic.Pointer[client.Client] // nil until it is open
 	announcedVersion atomic.Uint64                 // the version of the partition map in the last answer to a heartbeat
+	work             gatewayWork
 }
 
 // heartbeat sends one. If the cached ring lacks the version of the last answer, its own connections carry the heartbeat. It then learns
 // that version, and leaves a coordinator that has fallen silent.
 func (b *backend) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
 	through := b.coordinators
-	if c := b.client.Load(); c != nil && req.GetTableVersion() < b.announcedVersion.Load() {
-		through = c.Coordinators()
+	if c := b.client.Load(); c != nil {
+		req.Delays = b.work.report(c.Stats, time.Now())
+		if req.GetTableVersion() < b.announcedVersion.Load() {
+			through = c.Coordinators()
+		}
 	}
 	resp, err := through.Heartbeat(ctx, req)
 	b.announcedVersion.Store(resp.GetTableVersion())

@@ -117,8 +117,9 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 	config.ID, config.Zone, config.Store, config.Seeds = ring.NodeID(n.config.ID), n.config.Zone, n.disk, n.member.gossip.Seeds
 	config.Weight = cmp.Or(n.config.Weight, config.Weight)
 	config.CheckEvery = cmp.Or(n.config.CheckInterval, config.CheckEvery)
-	config.Joined, config.Concerns, config.Cores = n.onJoined, n.concerns, resources.Cores
-	config.CoreSet, config.Phase = new(resources.CoreSetMeter).Measure, n.member.gossip.Phase()
+	config.Joined, config.Concerns, config.Phase = n.onJoined, n.concerns, n.member.gossip.Phase()
+	cores := new(resources.CoreSetMeter)
+	config.Cores, config.CoreSet, config.DiskID = cores.Cores, cores.Measure, resources.DiskID(n.config.Data)
 	config.Listener, config.AdvertiseAddress, config.DialOptions = listener, n.address,
 		n.config.Security.DialOptions(identity.Coordinator, identity.Node)
 	config.ServerOptions = n.config.Security.ServerOptions()

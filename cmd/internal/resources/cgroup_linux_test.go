@@ -30,6 +30,7 @@ func TestCgroupCores(t *testing.T) {
 		for path, text := range test.files {
 			files[path] = &fstest.MapFile{Data: []byte(text)}
 		}
-		assert.Equal(t, test.want, cgroupCores(files), name) //nolint:testifylint // the quotients are exact, and some are infinite
+		cores := lowestQuota(cgroupQuotas(files))
+		assert.Equal(t, test.want, cores, name) //nolint:testifylint // the quotients are exact, and some are infinite
 	}
 }

@@ -1,7 +1,9 @@
 package resources
 
 import (
+	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/prometheus/procfs"
 	"github.com/stretchr/testify/require"
@@ -36,4 +38,21 @@ func TestCoreSetsOfOneHostShareTheirKernel(t *testing.T) {
 	}
 	require.Equal(t, kernel("a", &first), kernel("a", &second))
 	require.NotEqual(t, kernel("a", &first), kernel("b", &first))
+}
+
+func TestThreadWaits(t *testing.T) {
+	start := readThreadWaits()
+	require.NotZero(t, start.at)
+	later := threadWaits{at: start.at.Add(2 * time.Second), total: start.total + 3*time.Second}
+	require.InDelta(t, 1.5, later.since(start), 1e-6)
+	require.Zero(t, later.since(threadWaits{}), "the last call did not measure")
+	require.Zero(t, threadWaits{at: later.at.Add(time.Second)}.since(later), "a thread has ended")
+}
+
+func TestDiskID(t *testing.T) {
+	id := DiskID(t.TempDir())
+	require.NotZero(t, id)
+	require.Equal(t, id, DiskID(t.TempDir()))
+	require.NotEqual(t, id, DiskID("/proc"))
+	require.Zero(t, DiskID(filepath.Join(t.TempDir(), "missing")))
 }

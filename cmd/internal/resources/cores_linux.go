@@ -12,27 +12,31 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// allowedCores returns the lower of this process's CPU limit and the number of cores to which it is bound.
-func allowedCores() float64 {
-	cores := cgroupCores(os.DirFS("/"))
-	var bound unix.CPUSet
-	if unix.SchedGetaffinity(0, &bound) == nil { // it fails only with more than 1,024 cores
-		cores = min(cores, float64(bound.Count()))
-	}
-	return cores
+// quota is the CPU limit of a control group.
+type quota struct {
+	dir   string // of the group, without the leading slash
+	cores float64
 }
 
-// cgroupCores returns the lowest CPU limit of this process's control groups, in cores. Without one, it returns infinity.
-func cgroupCores(root fs.FS) float64 {
-	lowest := math.Inf(1)
+// cgroupQuotas returns the CPU limits of this process's control groups and of those above them.
+func cgroupQuotas(root fs.FS) (quotas []quota) {
 	for _, dir := range cgroupDirs(root, "cpu") {
 		var quotaAndPeriod []uint64 // version 2 has both in the first file
 		for _, name := range []string{"cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"} {
 			quotaAndPeriod = append(quotaAndPeriod, readNumbers(root, path.Join(dir, name))...)
 		}
 		if n := quotaAndPeriod; len(n) == 2 && n[0] > 0 && n[1] > 0 {
-			lowest = min(lowest, float64(n[0])/float64(n[1]))
+			quotas = append(quotas, quota{dir: dir, cores: float64(n[0]) / float64(n[1])})
 		}
+	}
+	return quotas
+}
+
+// lowestQuota returns the lowest limit in cores, or infinity if there is none.
+func lowestQuota(quotas []quota) float64 {
+	lowest := math.Inf(1)
+	for _, q := range quotas {
+		lowest = min(lowest, q.cores)
 	}
 	return lowest
 }

@@ -21,10 +21,6 @@ const (
 // container. runtime.NumCPU knows neither.
 var defaultMaxProcs = runtime.GOMAXPROCS(0)
 
-// Cores returns how many cores this process can keep busy, such as 0.25. GOMAXPROCS is only an upper bound: Go rounds a
-// container's limit up, and to at least 2. Each call reads the limits again, because they can change while a container runs.
-func Cores() float64 { return min(allowedCores(), float64(runtime.GOMAXPROCS(0))) }
-
 // SharedMachineEnv returns environment variables that keep n Go processes on one machine from disturbing each other. Without
 // them, each process would use all cores, which costs all of them a third of their speed.
 func SharedMachineEnv(n int) []string {

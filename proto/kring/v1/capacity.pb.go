@@ -21,19 +21,21 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Work is what a node has done in about one second, and the CPU time that this took. All counts are rates a second.
+// Work is what a node or gateway has done in about one second, and the CPU time that this took. All counts are rates a
+// second.
 type Work struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      float32                `protobuf:"fixed32,1,opt,name=requests,proto3" json:"requests,omitempty"`                             // of clients; a listing counts for several
 	RequestBytes  float32                `protobuf:"fixed32,2,opt,name=request_bytes,json=requestBytes,proto3" json:"request_bytes,omitempty"` // of their keys and values, with the answers
 	Records       float32                `protobuf:"fixed32,3,opt,name=records,proto3" json:"records,omitempty"`                               // appended to the log, as a primary or a follower
 	Syncs         float32                `protobuf:"fixed32,4,opt,name=syncs,proto3" json:"syncs,omitempty"`                                   // of the log
-	Frames        float32                `protobuf:"fixed32,5,opt,name=frames,proto3" json:"frames,omitempty"`                                 // received from clients, and sent to other nodes
+	Frames        float32                `protobuf:"fixed32,5,opt,name=frames,proto3" json:"frames,omitempty"`                                 // received from clients, and sent to nodes
 	UsedCores     float32                `protobuf:"fixed32,6,opt,name=used_cores,json=usedCores,proto3" json:"used_cores,omitempty"`          // by the whole process
-	Process       uint64                 `protobuf:"fixed64,7,opt,name=process,proto3" json:"process,omitempty"`                               // the same for all nodes in one process
+	Process       uint64                 `protobuf:"fixed64,7,opt,name=process,proto3" json:"process,omitempty"`                               // the same for all members in one process
 	CoreSet       *CoreSet               `protobuf:"bytes,8,opt,name=core_set,json=coreSet,proto3" json:"core_set,omitempty"`                  // absent: the system does not report it
 	DiskTime      float32                `protobuf:"fixed32,9,opt,name=disk_time,json=diskTime,proto3" json:"disk_time,omitempty"`             // the part of the time in which the device had an operation other than a small write to the log
 	CacheMisses   float32                `protobuf:"fixed32,10,opt,name=cache_misses,json=cacheMisses,proto3" json:"cache_misses,omitempty"`   // reads of keys that were not in memory
+	Disk          uint64                 `protobuf:"fixed64,11,opt,name=disk,proto3" json:"disk,omitempty"`                                    // the same for all nodes whose data is on one file system; 0: not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -138,14 +140,25 @@ func (x *Work) GetCacheMisses() float32 {
 	return 0
 }
 
+func (x *Work) GetDisk() uint64 {
+	if x != nil {
+		return x.Disk
+	}
+	return 0
+}
+
 // CoreSet describes the cores on which a process may run.
 type CoreSet struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"` // the same for all processes that have these cores of this machine
-	Cores         uint32                 `protobuf:"varint,2,opt,name=cores,proto3" json:"cores,omitempty"`
-	IdleCores     float32                `protobuf:"fixed32,3,opt,name=idle_cores,json=idleCores,proto3" json:"idle_cores,omitempty"` // that no program of normal priority has used
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Id        uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"` // the same for all processes that have these cores of this machine
+	Cores     uint32                 `protobuf:"varint,2,opt,name=cores,proto3" json:"cores,omitempty"`
+	IdleCores float32                `protobuf:"fixed32,3,opt,name=idle_cores,json=idleCores,proto3" json:"idle_cores,omitempty"` // that no program of normal priority has used
+	// The mean number of the process's threads that were ready to run, and had no core. It is measured only while more
+	// than half of the cores are busy.
+	WaitingThreads float32          `protobuf:"fixed32,4,opt,name=waiting_threads,json=waitingThreads,proto3" json:"waiting_threads,omitempty"`
+	Quotas         []*CoreSet_Quota `protobuf:"bytes,5,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CoreSet) Reset() {
@@ -199,8 +212,22 @@ func (x *CoreSet) GetIdleCores() float32 {
 	return 0
 }
 
-// Utilization is the present load of a node in percent of what it could serve, for each resource. An absent figure is
-// not known.
+func (x *CoreSet) GetWaitingThreads() float32 {
+	if x != nil {
+		return x.WaitingThreads
+	}
+	return 0
+}
+
+func (x *CoreSet) GetQuotas() []*CoreSet_Quota {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
+}
+
+// Utilization is the present load of a node or gateway in percent of what it could serve, for each resource. An absent
+// figure is not known. A gateway has only the CPU.
 type Utilization struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CpuPercent    *uint32                `protobuf:"varint,1,opt,name=cpu_percent,json=cpuPercent,proto3,oneof" json:"cpu_percent,omitempty"`
@@ -264,12 +291,14 @@ func (x *Utilization) GetSpacePercent() uint32 {
 // Capacity says how much room the cluster has.
 type Capacity struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Busiest *Bottleneck            `protobuf:"bytes,1,opt,name=busiest,proto3" json:"busiest,omitempty"` // absent: no figure is known
+	Busiest *Bottleneck            `protobuf:"bytes,1,opt,name=busiest,proto3" json:"busiest,omitempty"` // of the nodes; absent: no figure is known
 	// The highest load after the loss of one node. Absent: it is not known, or no node could take over.
-	AfterLoss     *Bottleneck `protobuf:"bytes,2,opt,name=after_loss,json=afterLoss,proto3" json:"after_loss,omitempty"`
-	LostNode      string      `protobuf:"bytes,3,opt,name=lost_node,json=lostNode,proto3" json:"lost_node,omitempty"`              // whose loss leads to after_loss
-	NodesToAdd    uint32      `protobuf:"varint,4,opt,name=nodes_to_add,json=nodesToAdd,proto3" json:"nodes_to_add,omitempty"`     // so that the cluster has room after that loss; 0: it has, or no number suffices
-	UnknownNodes  uint32      `protobuf:"varint,5,opt,name=unknown_nodes,json=unknownNodes,proto3" json:"unknown_nodes,omitempty"` // that run, and whose load is not known
+	AfterLoss    *Bottleneck `protobuf:"bytes,2,opt,name=after_loss,json=afterLoss,proto3" json:"after_loss,omitempty"`
+	LostNode     string      `protobuf:"bytes,3,opt,name=lost_node,json=lostNode,proto3" json:"lost_node,omitempty"`              // whose loss leads to after_loss
+	NodesToAdd   uint32      `protobuf:"varint,4,opt,name=nodes_to_add,json=nodesToAdd,proto3" json:"nodes_to_add,omitempty"`     // so that the cluster has room after that loss; 0: it has, or no number suffices
+	UnknownNodes uint32      `protobuf:"varint,5,opt,name=unknown_nodes,json=unknownNodes,proto3" json:"unknown_nodes,omitempty"` // that run, and whose load is not known
+	// The busiest gateway. Absent: no load is known, or each gateway shares its CPU with a member that needs more of it.
+	Gateway       *Bottleneck `protobuf:"bytes,6,opt,name=gateway,proto3" json:"gateway,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -339,12 +368,21 @@ func (x *Capacity) GetUnknownNodes() uint32 {
 	return 0
 }
 
-// Bottleneck is the scarcest resource of a node.
+func (x *Capacity) GetGateway() *Bottleneck {
+	if x != nil {
+		return x.Gateway
+	}
+	return nil
+}
+
+// Bottleneck is the scarcest resource of a node or gateway.
 type Bottleneck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Resource      string                 `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"` // cpu, disk or space
 	Percent       uint32                 `protobuf:"varint,3,opt,name=percent,proto3" json:"percent,omitempty"`
+	SharedWith    uint32                 `protobuf:"varint,4,opt,name=shared_with,json=sharedWith,proto3" json:"shared_with,omitempty"` // the number of other members that use this resource, and count in percent
+	Waiting       bool                   `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`                         // percent is the time in which the member waits for cores that other programs take
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -400,11 +438,78 @@ func (x *Bottleneck) GetPercent() uint32 {
 	return 0
 }
 
+func (x *Bottleneck) GetSharedWith() uint32 {
+	if x != nil {
+		return x.SharedWith
+	}
+	return 0
+}
+
+func (x *Bottleneck) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
+}
+
+// Quota is the CPU limit of a control group that contains the process.
+type CoreSet_Quota struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"` // the same for all processes in this group of this machine
+	Cores         float32                `protobuf:"fixed32,2,opt,name=cores,proto3" json:"cores,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CoreSet_Quota) Reset() {
+	*x = CoreSet_Quota{}
+	mi := &file_kring_v1_capacity_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CoreSet_Quota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CoreSet_Quota) ProtoMessage() {}
+
+func (x *CoreSet_Quota) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_capacity_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CoreSet_Quota.ProtoReflect.Descriptor instead.
+func (*CoreSet_Quota) Descriptor() ([]byte, []int) {
+	return file_kring_v1_capacity_proto_rawDescGZIP(), []int{1, 0}
+}
+
+func (x *CoreSet_Quota) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *CoreSet_Quota) GetCores() float32 {
+	if x != nil {
+		return x.Cores
+	}
+	return 0
+}
+
 var File_kring_v1_capacity_proto protoreflect.FileDescriptor
 
 const file_kring_v1_capacity_proto_rawDesc = "" +
 	"\n" +
-	"\x17kring/v1/capacity.proto\x12\bkring.v1\"\xb6\x02\n" +
+	"\x17kring/v1/capacity.proto\x12\bkring.v1\"\xca\x02\n" +
 	"\x04Work\x12\x1a\n" +
 	"\brequests\x18\x01 \x01(\x02R\brequests\x12#\n" +
 	"\rrequest_bytes\x18\x02 \x01(\x02R\frequestBytes\x12\x18\n" +
@@ -417,12 +522,18 @@ const file_kring_v1_capacity_proto_rawDesc = "" +
 	"\bcore_set\x18\b \x01(\v2\x11.kring.v1.CoreSetR\acoreSet\x12\x1b\n" +
 	"\tdisk_time\x18\t \x01(\x02R\bdiskTime\x12!\n" +
 	"\fcache_misses\x18\n" +
-	" \x01(\x02R\vcacheMisses\"N\n" +
+	" \x01(\x02R\vcacheMisses\x12\x12\n" +
+	"\x04disk\x18\v \x01(\x06R\x04disk\"\xd7\x01\n" +
 	"\aCoreSet\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05cores\x18\x02 \x01(\rR\x05cores\x12\x1d\n" +
 	"\n" +
-	"idle_cores\x18\x03 \x01(\x02R\tidleCores\"\xb8\x01\n" +
+	"idle_cores\x18\x03 \x01(\x02R\tidleCores\x12'\n" +
+	"\x0fwaiting_threads\x18\x04 \x01(\x02R\x0ewaitingThreads\x12/\n" +
+	"\x06quotas\x18\x05 \x03(\v2\x17.kring.v1.CoreSet.QuotaR\x06quotas\x1a-\n" +
+	"\x05Quota\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
+	"\x05cores\x18\x02 \x01(\x02R\x05cores\"\xb8\x01\n" +
 	"\vUtilization\x12$\n" +
 	"\vcpu_percent\x18\x01 \x01(\rH\x00R\n" +
 	"cpuPercent\x88\x01\x01\x12&\n" +
@@ -430,7 +541,7 @@ const file_kring_v1_capacity_proto_rawDesc = "" +
 	"\rspace_percent\x18\x03 \x01(\rH\x02R\fspacePercent\x88\x01\x01B\x0e\n" +
 	"\f_cpu_percentB\x0f\n" +
 	"\r_disk_percentB\x10\n" +
-	"\x0e_space_percent\"\xd3\x01\n" +
+	"\x0e_space_percent\"\x83\x02\n" +
 	"\bCapacity\x12.\n" +
 	"\abusiest\x18\x01 \x01(\v2\x14.kring.v1.BottleneckR\abusiest\x123\n" +
 	"\n" +
@@ -438,12 +549,16 @@ const file_kring_v1_capacity_proto_rawDesc = "" +
 	"\tlost_node\x18\x03 \x01(\tR\blostNode\x12 \n" +
 	"\fnodes_to_add\x18\x04 \x01(\rR\n" +
 	"nodesToAdd\x12#\n" +
-	"\runknown_nodes\x18\x05 \x01(\rR\funknownNodes\"[\n" +
+	"\runknown_nodes\x18\x05 \x01(\rR\funknownNodes\x12.\n" +
+	"\agateway\x18\x06 \x01(\v2\x14.kring.v1.BottleneckR\agateway\"\x96\x01\n" +
 	"\n" +
 	"Bottleneck\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\tR\bresource\x12\x18\n" +
-	"\apercent\x18\x03 \x01(\rR\apercentB1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
+	"\apercent\x18\x03 \x01(\rR\apercent\x12\x1f\n" +
+	"\vshared_with\x18\x04 \x01(\rR\n" +
+	"sharedWith\x12\x18\n" +
+	"\awaiting\x18\x05 \x01(\bR\awaitingB1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
 
 var (
 	file_kring_v1_capacity_proto_rawDescOnce sync.Once
@@ -457,23 +572,26 @@ func file_kring_v1_capacity_proto_rawDescGZIP() []byte {
 	return file_kring_v1_capacity_proto_rawDescData
 }
 
-var file_kring_v1_capacity_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_kring_v1_capacity_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_kring_v1_capacity_proto_goTypes = []any{
-	(*Work)(nil),        // 0: kring.v1.Work
-	(*CoreSet)(nil),     // 1: kring.v1.CoreSet
-	(*Utilization)(nil), // 2: kring.v1.Utilization
-	(*Capacity)(nil),    // 3: kring.v1.Capacity
-	(*Bottleneck)(nil),  // 4: kring.v1.Bottleneck
+	(*Work)(nil),          // 0: kring.v1.Work
+	(*CoreSet)(nil),       // 1: kring.v1.CoreSet
+	(*Utilization)(nil),   // 2: kring.v1.Utilization
+	(*Capacity)(nil),      // 3: kring.v1.Capacity
+	(*Bottleneck)(nil),    // 4: kring.v1.Bottleneck
+	(*CoreSet_Quota)(nil), // 5: kring.v1.CoreSet.Quota
 }
 var file_kring_v1_capacity_proto_depIdxs = []int32{
 	1, // 0: kring.v1.Work.core_set:type_name -> kring.v1.CoreSet
-	4, // 1: kring.v1.Capacity.busiest:type_name -> kring.v1.Bottleneck
-	4, // 2: kring.v1.Capacity.after_loss:type_name -> kring.v1.Bottleneck
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	5, // 1: kring.v1.CoreSet.quotas:type_name -> kring.v1.CoreSet.Quota
+	4, // 2: kring.v1.Capacity.busiest:type_name -> kring.v1.Bottleneck
+	4, // 3: kring.v1.Capacity.after_loss:type_name -> kring.v1.Bottleneck
+	4, // 4: kring.v1.Capacity.gateway:type_name -> kring.v1.Bottleneck
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_capacity_proto_init() }
@@ -488,7 +606,7 @@ func file_kring_v1_capacity_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_capacity_proto_rawDesc), len(file_kring_v1_capacity_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -304,7 +304,7 @@ type HeartbeatRequest struct {
 	BackingUp       bool       `protobuf:"varint,60,opt,name=backing_up,json=backingUp,proto3" json:"backing_up,omitempty"`                     // nodes: have worked for a backup, a restore or a check since the last heartbeat
 	Concerns        []*Concern `protobuf:"bytes,70,rep,name=concerns,proto3" json:"concerns,omitempty"`                                         // that the sender sees in itself, without member and time
 	Stalls          []*Stall   `protobuf:"bytes,71,rep,name=stalls,proto3" json:"stalls,omitempty"`                                             // nodes
-	Delays          *Delays    `protobuf:"bytes,51,opt,name=delays,proto3" json:"delays,omitempty"`                                             // nodes: about once a second
+	Delays          *Delays    `protobuf:"bytes,51,opt,name=delays,proto3" json:"delays,omitempty"`                                             // about once a second; gateways set only millicores and work
 	RefusingPeers   []string   `protobuf:"bytes,52,rep,name=refusing_peers,json=refusingPeers,proto3" json:"refusing_peers,omitempty"`          // nodes: those of silent_peers whose address refuses connections
 	CopySizes       *CopySizes `protobuf:"bytes,90,opt,name=copy_sizes,json=copySizes,proto3" json:"copy_sizes,omitempty"`                      // nodes; absent: the node cannot measure its copies
 	Standbys        []*Standby `protobuf:"bytes,100,rep,name=standbys,proto3" json:"standbys,omitempty"`                                        // nodes, as primaries
@@ -2369,6 +2369,7 @@ type GatewayInfo struct {
 	NewestLevel            uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                    // as in RegisterRequest
 	NearReads              *NearReads             `protobuf:"bytes,34,opt,name=near_reads,json=nearReads,proto3" json:"near_reads,omitempty"`                           // absent: the gateway has no zone
 	Version                string                 `protobuf:"bytes,40,opt,name=version,proto3" json:"version,omitempty"`                                                // of the running program; empty: not known
+	Utilization            *Utilization           `protobuf:"bytes,41,opt,name=utilization,proto3" json:"utilization,omitempty"`                                        // absent: not known
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -2450,6 +2451,13 @@ func (x *GatewayInfo) GetVersion() string {
 		return x.Version
 	}
 	return ""
+}
+
+func (x *GatewayInfo) GetUtilization() *Utilization {
+	if x != nil {
+		return x.Utilization
+	}
+	return nil
 }
 
 type PartitionProblem struct {
@@ -3462,7 +3470,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x18\n" +
 	"\aversion\x18( \x01(\tR\aversion\x128\n" +
 	"\vutilization\x18\xc8\x01 \x01(\v2\x15.kring.v1.UtilizationR\vutilizationB\a\n" +
-	"\x05_down\"\x9c\x02\n" +
+	"\x05_down\"\xd5\x02\n" +
 	"\vGatewayInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fhttp_address\x18\x02 \x01(\tR\vhttpAddress\x129\n" +
@@ -3471,7 +3479,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x122\n" +
 	"\n" +
 	"near_reads\x18\" \x01(\v2\x13.kring.v1.NearReadsR\tnearReads\x12\x18\n" +
-	"\aversion\x18( \x01(\tR\aversion\"\x83\x02\n" +
+	"\aversion\x18( \x01(\tR\aversion\x127\n" +
+	"\vutilization\x18) \x01(\v2\x15.kring.v1.UtilizationR\vutilization\"\x83\x02\n" +
 	"\x10PartitionProblem\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x123\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1f.kring.v1.PartitionProblem.KindR\x04kind\x12*\n" +
@@ -3669,44 +3678,45 @@ var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	8,  // 46: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
 	59, // 47: kring.v1.NodeInfo.utilization:type_name -> kring.v1.Utilization
 	5,  // 48: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
-	1,  // 49: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	51, // 50: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	50, // 51: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	51, // 52: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	50, // 53: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	35, // 54: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	36, // 55: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	37, // 56: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	38, // 57: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	51, // 58: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	51, // 59: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	60, // 60: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	50, // 61: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	51, // 62: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	60, // 63: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 64: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 65: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	14, // 66: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	16, // 67: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	17, // 68: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	26, // 69: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	28, // 70: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	30, // 71: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	20, // 72: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 73: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	9,  // 74: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	15, // 75: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	61, // 76: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	18, // 77: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	27, // 78: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	29, // 79: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	31, // 80: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	21, // 81: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	73, // [73:82] is the sub-list for method output_type
-	64, // [64:73] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	59, // 49: kring.v1.GatewayInfo.utilization:type_name -> kring.v1.Utilization
+	1,  // 50: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	51, // 51: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	50, // 52: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	51, // 53: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	50, // 54: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	35, // 55: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	36, // 56: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	37, // 57: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	38, // 58: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	51, // 59: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	51, // 60: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	60, // 61: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	50, // 62: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	51, // 63: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	60, // 64: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 65: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 66: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	14, // 67: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	16, // 68: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	17, // 69: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	26, // 70: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	28, // 71: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	30, // 72: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	20, // 73: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 74: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	9,  // 75: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	15, // 76: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	61, // 77: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	18, // 78: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	27, // 79: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	29, // 80: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	31, // 81: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	21, // 82: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	74, // [74:83] is the sub-list for method output_type
+	65, // [65:74] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
