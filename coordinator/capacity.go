@@ -15,12 +15,15 @@ import (
 
 // This file gathers what package capacity evaluates, and exports the results.
 
-// loadReportTTL is how long the load of a silent node counts as known.
+// loadReportTTL is how long the load of a silent member counts as known.
 const loadReportTTL = 3 * time.Second
 
 // capacityModel returns the model of the cluster's load. sample may be nil.
 func (h *heartbeatTracker) capacityModel(t *ring.Table, sample *weigh.Sample, now time.Time) *capacity.Model {
-	in := &capacity.Input{Table: t, Reports: map[ring.NodeID]capacity.Report{}, MinFreeBytes: h.minDiskFree}
+	in := &capacity.Input{
+		Table: t, Reports: map[ring.NodeID]capacity.Report{}, Gateways: map[string]*capacity.Meter{},
+		MinFreeBytes: h.minDiskFree,
+	}
 	if sample != nil {
 		in.PartitionLoads = sample.Load
 	}
@@ -28,6 +31,11 @@ func (h *heartbeatTracker) capacityModel(t *ring.Table, sample *weigh.Sample, no
 	for i := range t.Members {
 		if m := &t.Members[i]; m.State != ring.MemberDown && h.heardWithin(m, loadReportTTL, now) {
 			in.Reports[m.Node] = capacity.Report{Meter: h.nodes[m.Node].work, Load: h.nodes[m.Node].load}
+		}
+	}
+	for id, g := range h.gateways {
+		if now.Sub(g.receivedAt) <= loadReportTTL {
+			in.Gateways[id] = g.work
 		}
 	}
 	h.mu.Unlock()
@@ -38,16 +46,14 @@ func (h *heartbeatTracker) capacityModel(t *ring.Table, sample *weigh.Sample, no
 type capacityReport struct {
 	summary  *kringv1.Capacity
 	warnings []*kringv1.Concern
-	nodes    map[string]*kringv1.Utilization // nil for a node without figures
+	nodes    map[ring.NodeID]*kringv1.Utilization // only those with figures
+	gateways map[string]*kringv1.Utilization      // likewise
 }
 
-func newCapacityReport(t *ring.Table, model *capacity.Model) capacityReport {
+func newCapacityReport(model *capacity.Model) capacityReport {
 	now := model.Now()
-	r := capacityReport{nodes: make(map[string]*kringv1.Utilization, len(t.Members))}
+	r := capacityReport{nodes: model.Utilizations(now, nil), gateways: model.GatewayUtilizations(now)}
 	r.summary, r.warnings = model.Summary(now)
-	for i := range t.Members {
-		r.nodes[string(t.Members[i].Node)] = model.Utilization(now, t.Members[i].Node, 0)
-	}
 	return r
 }
 
@@ -70,7 +76,7 @@ func (c *capacityCache) get(t *ring.Table, now time.Time, newModel func() *capac
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !now.Before(c.expires) {
-		c.report = newCapacityReport(t, newModel())
+		c.report = newCapacityReport(newModel())
 		c.expires = now.Add(max(time.Duration(len(t.Members))*reportLifePerNode, minReportLife))
 	}
 	r := c.report
@@ -84,7 +90,10 @@ func (c *capacityCache) get(t *ring.Table, now time.Time, newModel func() *capac
 func (r capacityReport) addToStatus(resp *kringv1.GetClusterResponse) {
 	resp.Capacity = r.summary
 	for _, n := range resp.GetNodes() {
-		n.Utilization = r.nodes[n.GetMember().GetNodeId()]
+		n.Utilization = r.nodes[ring.NodeID(n.GetMember().GetNodeId())]
+	}
+	for _, g := range resp.GetGateways() {
+		g.Utilization = r.gateways[g.GetId()]
 	}
 }
 
@@ -92,6 +101,9 @@ var (
 	nodeUtilization = prometheus.NewDesc("kring_coordinator_node_utilization_ratio",
 		"Load of a node as a part of what it could serve, by resource: cpu, disk or space; only while leading, and "+
 			"absent if not known.", []string{"node", "resource"}, nil)
+	gatewayUtilization = prometheus.NewDesc("kring_coordinator_gateway_utilization_ratio",
+		"Load of a gateway as a part of what its CPU could serve; only while leading, and absent if not known.",
+		[]string{"gateway"}, nil)
 	utilizationAfterLoss = prometheus.NewDesc("kring_coordinator_utilization_after_loss_ratio",
 		"Load of the busiest node after the loss of one node; only while leading, and absent if not known.", nil, nil)
 )
@@ -103,11 +115,12 @@ func (r capacityReport) collect(out chan<- prometheus.Metric) {
 		}
 	}
 	for id, u := range r.nodes {
-		if u != nil {
-			gauge(nodeUtilization, u.CpuPercent, id, "cpu")
-			gauge(nodeUtilization, u.DiskPercent, id, "disk")
-			gauge(nodeUtilization, u.SpacePercent, id, "space")
-		}
+		gauge(nodeUtilization, u.CpuPercent, string(id), "cpu")
+		gauge(nodeUtilization, u.DiskPercent, string(id), "disk")
+		gauge(nodeUtilization, u.SpacePercent, string(id), "space")
+	}
+	for id, u := range r.gateways {
+		gauge(gatewayUtilization, u.CpuPercent, id)
 	}
 	if peak := r.summary.GetAfterLoss(); peak != nil {
 		gauge(utilizationAfterLoss, &peak.Percent)

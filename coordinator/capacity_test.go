@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -38,12 +39,24 @@ func TestStatusAndMetricsShowOnlyKnownLoads(t *testing.T) {
 			require.NoError(t, h.recordHeartbeat(req, at))
 		}
 	}
-	report := newCapacityReport(table, h.capacityModel(table, nil, now))
+	for id, at := range map[string]time.Time{"g1": now, "silent": now.Add(-2 * loadReportTTL)} {
+		status.Gateways = append(status.Gateways, &kringv1.GatewayInfo{Id: id})
+		for range 5 {
+			require.NoError(t, h.recordHeartbeat(&kringv1.HeartbeatRequest{
+				Id: id, Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY,
+				Delays: &kringv1.Delays{Millicores: 1000, Work: &kringv1.Work{Requests: 1e5, UsedCores: 0.75}},
+			}, at))
+		}
+	}
+	report := newCapacityReport(h.capacityModel(table, nil, now))
 	report.addToStatus(status)
 	require.EqualValues(t, 2, status.GetCapacity().GetUnknownNodes())
 	require.EqualValues(t, 50, status.GetNodes()[0].GetUtilization().GetCpuPercent())
 	for _, n := range status.GetNodes()[1:] {
 		require.Nil(t, n.GetUtilization(), n.GetMember().GetNodeId())
+	}
+	for _, g := range status.GetGateways() {
+		require.Equal(t, g.GetId() == "g1", g.GetUtilization() != nil, g.GetId())
 	}
 
 	metrics, ratios := make(chan prometheus.Metric, 20), map[string]float64{}
@@ -52,11 +65,15 @@ func TestStatusAndMetricsShowOnlyKnownLoads(t *testing.T) {
 	for metric := range metrics {
 		var m dto.Metric
 		require.NoError(t, metric.Write(&m))
-		if labels := m.GetLabel(); len(labels) > 0 {
-			ratios[labels[0].GetValue()+" "+labels[1].GetValue()] = m.GetGauge().GetValue()
+		var labels []string
+		for _, label := range m.GetLabel() {
+			labels = append(labels, label.GetValue())
+		}
+		if len(labels) > 0 {
+			ratios[strings.Join(labels, " ")] = m.GetGauge().GetValue()
 		}
 	}
-	require.Equal(t, map[string]float64{"busy cpu": 0.5, "busy disk": 0}, ratios)
+	require.Equal(t, map[string]float64{"busy cpu": 0.5, "busy disk": 0, "g1": 0.75}, ratios)
 }
 
 func TestPollingReusesTheReport(t *testing.T) {

@@ -88,6 +88,7 @@ type gatewayHeartbeat struct {
 	accessVersion uint64 // the version of the list of tokens that it uses
 	concerns      []*kringv1.Concern
 	clock         clockReading
+	work          *capacity.Meter
 }
 
 func newHeartbeatTracker(silentAfter, hungAfter time.Duration, minDiskFree uint64) *heartbeatTracker {
@@ -191,6 +192,7 @@ func (h *heartbeatTracker) recordHeartbeat(req *kringv1.HeartbeatRequest, now ti
 		return h.recordGatewayHeartbeat(req.GetId(), gatewayHeartbeat{
 			receivedAt: now, address: req.GetAddress(), maxSupportedLevel: req.GetNewestLevel(), accessVersion: req.GetAccessVersion(),
 			concerns: req.GetConcerns(), clock: readClock(req.GetUnixNanos(), now), nearReads: req.GetNearReads(),
+			work: h.gateways[req.GetId()].work.With(req),
 		})
 	}
 	b := nodeHeartbeat{

@@ -74,7 +74,8 @@ const MovesOutrun Kind = "moves_outrun"
 // Overload is a warning: a member refuses requests, because more arrive than the cluster can serve.
 const Overload Kind = "overload"
 
-// Capacity is a warning: the cluster could not carry its present load after the loss of one node.
+// Capacity is a warning: the cluster could not carry its present load after the loss of one node or gateway, or a
+// gateway is nearly full.
 const Capacity Kind = "capacity"
 
 // DiskBound is a warning: many requests wait for the disk of a node, because their keys are not in memory.

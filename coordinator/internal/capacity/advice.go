@@ -49,44 +49,98 @@ func higher(a, b *kringv1.Bottleneck) *kringv1.Bottleneck {
 // Peak returns the highest load for which there is evidence, or nil if no load is known.
 func (f *Forecast) Peak() *kringv1.Bottleneck { return f.highest(true) }
 
-// Highest returns the highest figure, or nil. Unlike Peak, it may be the time of a disk that has no queue.
+// Highest returns the highest figure, or nil. Unlike Peak, it may be the time of a disk that has no queue, or the time
+// in which a node waits for a processor. Neither need grow with the load.
 func (f *Forecast) Highest() *kringv1.Bottleneck { return f.highest(false) }
 
-func (f *Forecast) highest(needsQueue bool) (peak *kringv1.Bottleneck) {
+func (f *Forecast) highest(needsEvidence bool) *kringv1.Bottleneck {
+	var busiest ring.NodeID
+	var highest uint32
 	for _, id := range f.ids {
-		l := f.loads[id]
-		resource, part := resourceCPU, l.cpu
-		if (l.diskHasQueue || !needsQueue) && l.disk > l.cpu {
-			resource, part = resourceDisk, l.disk
-		}
-		if peak == nil || percent(part) > peak.GetPercent() {
-			peak = &kringv1.Bottleneck{NodeId: string(id), Resource: resource, Percent: percent(part)}
+		if _, u, _ := f.loads[id].scarcest(needsEvidence); busiest == "" || percent(u.part) > highest {
+			busiest, highest = id, percent(u.part)
 		}
 	}
-	return peak
+	if busiest == "" {
+		return nil
+	}
+	return f.loads[busiest].bottleneck(string(busiest), needsEvidence)
+}
+
+// scarcest returns the resource with the highest figure, and whether that is the time of waiting for a processor.
+func (l load) scarcest(needsEvidence bool) (resource string, u usage, waiting bool) {
+	resource, u = resourceCPU, l.cpu
+	if !needsEvidence && percent(l.waiting) > percent(u.part) {
+		u, waiting = usage{part: l.waiting}, true
+	}
+	if (l.diskHasQueue || !needsEvidence) && percent(l.disk.part) > percent(u.part) {
+		return resourceDisk, l.disk, false
+	}
+	return resource, u, waiting
+}
+
+func (l load) bottleneck(id string, needsEvidence bool) *kringv1.Bottleneck {
+	resource, u, waiting := l.scarcest(needsEvidence)
+	b := u.bottleneck(id, resource)
+	b.Waiting = waiting
+	return b
+}
+
+func (u usage) bottleneck(id, resource string) *kringv1.Bottleneck {
+	return &kringv1.Bottleneck{
+		NodeId: id, Resource: resource, Percent: percent(u.part), SharedWith: uint32(u.sharedWith),
+	}
+}
+
+// raiseTo raises each figure to that of now, and returns f. A lost node stops writing its copies, but that frees
+// nothing for the nodes on its machine: they must write these copies again.
+func (f *Forecast) raiseTo(now *Forecast) *Forecast {
+	for id, l := range f.loads {
+		l.cpu.part = max(l.cpu.part, now.loads[id].cpu.part)
+		l.disk.part = max(l.disk.part, now.loads[id].disk.part)
+		f.loads[id] = l
+	}
+	return f
 }
 
 // UnknownNodes returns how many nodes run whose load is not known.
 func (m *Model) UnknownNodes() int { return len(m.reports) - len(m.nodes) }
 
-// Summary returns the figures of the status, and a warning if the cluster could not carry its load after the loss of
-// one node. now is the result of Now.
-func (m *Model) Summary(now *Forecast) (*kringv1.Capacity, []*kringv1.Concern) {
-	c := &kringv1.Capacity{UnknownNodes: uint32(m.UnknownNodes())}
+// Summary returns the figures of the status, and warnings if the nodes or the gateways lack room. now is the result of
+// Now.
+func (m *Model) Summary(now *Forecast) (c *kringv1.Capacity, warnings []*kringv1.Concern) {
+	c = &kringv1.Capacity{
+		Busiest: now.Highest(), Gateway: m.busiestGateway(m.gateways, now.demands, false),
+		UnknownNodes: uint32(m.UnknownNodes()),
+	}
+	spaces := m.spaces(m.present, nil)
 	for i := range m.table.Members {
 		id := m.table.Members[i].Node
-		c.Busiest = higher(c.GetBusiest(), scarcest(id, m.Utilization(now, id, 0)))
+		if space, known := spaces[id]; known {
+			c.Busiest = higher(c.GetBusiest(), space.bottleneck(string(id), resourceSpace))
+		}
 	}
+	if m.addLoss(c, now) {
+		warnings = append(warnings, overloadWarning(c))
+	}
+	if warning := m.gatewayWarning(now); warning != nil {
+		warnings = append(warnings, warning)
+	}
+	return c, warnings
+}
+
+// addLoss adds the figures after the worst loss of one node to c, and reports whether it would overload another.
+func (m *Model) addLoss(c *kringv1.Capacity, now *Forecast) bool {
 	members := m.Staying(m.table)
 	if len(m.nodes) == 0 || len(members) <= int(max(m.table.Settings.MinInSync, 1)) {
-		return c, nil
+		return false
 	}
 	var overload *kringv1.Bottleneck
 	var overloadedBy ring.NodeID
 	for _, lost := range likelyLosses(members, m.present) {
 		rest := without(members, lost)
 		for _, p := range []placement{m.afterFailover(lost), m.balanced(rest)} {
-			f := m.forecast(rest, p)
+			f := m.forecast(rest, p).raiseTo(now)
 			if b := f.Highest(); b != nil && higher(c.GetAfterLoss(), b) == b {
 				c.AfterLoss, c.LostNode = b, string(lost)
 			}
@@ -96,24 +150,10 @@ func (m *Model) Summary(now *Forecast) (*kringv1.Capacity, []*kringv1.Concern) {
 		}
 	}
 	if overload == nil {
-		return c, nil
+		return false
 	}
 	c.AfterLoss, c.LostNode, c.NodesToAdd = overload, string(overloadedBy), uint32(m.NodesToAdd(members))
-	return c, []*kringv1.Concern{overloadWarning(c)}
-}
-
-// scarcest returns the highest figure of a node, or nil if it has none.
-func scarcest(id ring.NodeID, u *kringv1.Utilization) (b *kringv1.Bottleneck) {
-	if u == nil {
-		return nil
-	}
-	resources := []string{resourceCPU, resourceDisk, resourceSpace}
-	for i, figure := range []*uint32{u.CpuPercent, u.DiskPercent, u.SpacePercent} {
-		if figure != nil {
-			b = higher(b, &kringv1.Bottleneck{NodeId: string(id), Resource: resources[i], Percent: *figure})
-		}
-	}
-	return b
+	return true
 }
 
 // Staying returns the members of t that run or do not exist yet, and are meant to hold copies.

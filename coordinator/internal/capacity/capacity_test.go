@@ -197,10 +197,11 @@ func TestUnknownFigures(t *testing.T) {
 	in.Reports["n2"] = Report{Meter: repeat(nil, saturated(), minReports-1)}
 	delete(in.Reports, "n3") // it is down
 	m := New(in)
-	require.True(t, proto.Equal(&kringv1.Utilization{SpacePercent: new(uint32(25))}, m.Utilization(m.Now(), "n1", 0)))
-	require.Nil(t, m.Utilization(m.Now(), "n2", 0))
-	require.Nil(t, m.Utilization(m.Now(), "n3", 0))
-	require.Nil(t, m.Utilization(m.Now(), "n4", 0).SpacePercent)
+	figures := m.Utilizations(m.Now(), nil)
+	require.True(t, proto.Equal(&kringv1.Utilization{SpacePercent: new(uint32(25))}, figures["n1"]))
+	require.Nil(t, figures["n2"])
+	require.Nil(t, figures["n3"])
+	require.Nil(t, figures["n4"].SpacePercent)
 	require.EqualValues(t, 2, summaryOf(in).GetUnknownNodes())
 
 	c := summaryOf(&Input{Table: withoutZones(4)})
@@ -229,8 +230,9 @@ func TestSpace(t *testing.T) {
 	in.Reports["n2"] = Report{Load: &kringv1.Load{BytesOnDisk: 300, DiskFreeBytes: 200}}
 	m := New(in)
 	require.Equal(t, "75% of its disk space", Describe(summaryOf(in).GetBusiest()))
-	require.EqualValues(t, 125, m.Utilization(m.Now(), "n2", 200).GetSpacePercent())
-	require.EqualValues(t, 100, *m.spacePercent(&kringv1.Load{DiskFull: true}, 0))
+	require.EqualValues(t, 125, m.Utilizations(m.Now(), map[ring.NodeID]int64{"n2": 200})["n2"].GetSpacePercent())
+	in.Reports["n2"] = Report{Load: &kringv1.Load{DiskFull: true}}
+	require.Equal(t, "100% of its disk space", Describe(summaryOf(in).GetBusiest()))
 }
 
 func TestDiskTimeIsEvidenceOnlyWithAQueue(t *testing.T) {
@@ -259,4 +261,36 @@ func TestWorkThatIsNoLoad(t *testing.T) {
 	require.EqualValues(t, 100, percentOf(repeat(before, batches, maxReports)), "the requests have become costly")
 	batches.BackingUp = true
 	require.Equal(t, percentOf(before), percentOf(repeat(before, batches, maxReports)), "a backup takes the spare time")
+}
+
+func TestRecordsWithoutRequestsAreNoLoad(t *testing.T) {
+	withDisk := func(req *kringv1.HeartbeatRequest) Report {
+		req.Delays.Work.DiskTime, req.Delays.Disk = 0.8, &kringv1.Delays_Disk{QueuedPercent: 50}
+		return Report{Meter: repeat(nil, req, maxReports)}
+	}
+	for name, c := range map[string]struct {
+		others, n2 *kringv1.HeartbeatRequest
+		maxPercent uint32
+	}{
+		"a move without clients":   {report(0.1, 0, 0, 0, 20), report(1, 0, 5000, 50, 100), 0},
+		"a node catches up":        {report(0.3, 12, 36, 30, 90), report(1, 12, 5000, 50, 100), 10},
+		"the compactions after it": {report(0.3, 12, 36, 30, 90), report(1, 12, 36, 30, 90), 30},
+	} {
+		in := inputOf(withoutZones(4), c.others)
+		in.Reports["n2"] = withDisk(c.n2)
+		require.LessOrEqual(t, summaryOf(in).GetAfterLoss().GetPercent(), c.maxPercent, name)
+	}
+
+	// The same records are load if the other nodes have the requests for them.
+	in := inputOf(withoutZones(4), report(0.3, 2000, 5000, 50, 100))
+	in.Reports["n2"] = withDisk(report(1, 0, 5000, 50, 100))
+	m := New(in)
+	n2 := m.Utilizations(m.Now(), nil)["n2"]
+	require.Equal(t, []uint32{100, 80}, []uint32{n2.GetCpuPercent(), n2.GetDiskPercent()})
+
+	// So are the few reads that a slow disk serves.
+	cold := report(0.1, 40, 0, 0, 40)
+	cold.Delays.Work.CacheMisses = 40
+	in.Reports["n2"] = withDisk(cold)
+	require.Equal(t, "80% of its disk time", Describe(summaryOf(in).GetBusiest()))
 }

@@ -1,23 +1,22 @@
 package capacity
 
 import (
+	"maps"
 	"math"
+	"slices"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
-const (
-	// maxWriteCores is about how many cores the writes of one node can use, because replication runs under one lock.
-	maxWriteCores = 4
-	// minCoreSetShare is the part of its cores that the nodes get of a machine, however busy other programs are.
-	minCoreSetShare = 1.0 / 3
-)
+// maxWriteCores is about how many cores the writes of one node can use, because replication runs under one lock.
+const maxWriteCores = 4
 
 // Input is what the leader knows at one moment.
 type Input struct {
 	Table          *ring.Table            // of a formed cluster
 	Reports        map[ring.NodeID]Report // of the nodes that run
+	Gateways       map[string]*Meter      // of those that run, by ID
 	PartitionLoads []float64              // requests a second, by partition; nil: not measured
 	MinFreeBytes   uint64                 // a disk with less is low
 }
@@ -36,81 +35,93 @@ type Model struct {
 	loads        []float64 // each partition's part of the load
 	present      placement
 
-	nodes    map[ring.NodeID]*node // those whose load is known
-	newNode  node                  // stands for a node that does not exist yet
-	coreSets map[uint64]float64    // the cores that other programs leave to the nodes
+	nodes    map[ring.NodeID]*member // those whose load is known
+	gateways []*member               // likewise, sorted by ID
+	members  []*member               // both, in a fixed order, so that sums are reproducible
+	newNode  member                  // stands for a node that does not exist yet
+	pools    []pool
+	disks    map[uint64]diskSpace // by ID
 
 	// What the whole load would take: at the primaries, and at one copy of each partition.
 	primaryCores, copyCores, primaryDiskTime, copyDiskTime float64
 }
 
-// node is the present load of one node.
-type node struct {
+// member is the present load of one node or gateway.
+type member struct {
 	sample
-	cores            float64 // that it would need for its load if it batched as a saturated node does
-	quotaCores       float64
-	process, coreSet uint64 // 0: it shares none
+	id         string
+	meter      *Meter
+	cores      float64 // that it would need for its load if it batched as a saturated member does
+	quotaCores float64
+	pools      []int   // indexes of Model.pools
+	disk       uint64  // 0: it shares none
+	waiting    float64 // the part of the time in which other programs keep it from running
+}
+
+// newMember returns nil if the load is not known.
+func newMember(id string, meter *Meter) *member {
+	s, known := meter.mean()
+	if !known {
+		return nil
+	}
+	return &member{sample: s, id: id, meter: meter, quotaCores: meter.quotaCores, disk: meter.disk}
 }
 
 // New returns the model of a cluster.
 func New(in *Input) *Model {
 	m := &Model{
 		table: in.Table, reports: in.Reports, minFreeBytes: in.MinFreeBytes,
-		nodes: make(map[ring.NodeID]*node, len(in.Reports)), coreSets: map[uint64]float64{},
+		nodes: make(map[ring.NodeID]*member, len(in.Reports)),
 	}
-	requests := 0.0
+	var requests, bytes float64
 	for i := range in.Table.Members {
 		id := in.Table.Members[i].Node
-		meter := in.Reports[id].Meter
-		if s, known := meter.mean(); known {
-			m.nodes[id] = &node{
-				sample: s, quotaCores: meter.quotaCores, process: meter.process, coreSet: meter.coreSet.GetId(),
-			}
-			requests += s.requests
+		if n := newMember(string(id), in.Reports[id].Meter); n != nil {
+			m.nodes[id] = n
+			m.members = append(m.members, n)
+			requests += n.requests
+			bytes += n.bytes
+		}
+	}
+	for _, n := range m.members {
+		// The nodes whose load is not known may have as many requests as the others.
+		n.sample = n.ofClients(requests * float64(len(m.reports)) / float64(len(m.nodes)))
+	}
+	for _, id := range slices.Sorted(maps.Keys(in.Gateways)) {
+		if g := newMember(id, in.Gateways[id]); g != nil {
+			g.sample = g.ofGateway(sizeFactor(requests, bytes))
+			m.gateways = append(m.gateways, g)
+			m.members = append(m.members, g)
 		}
 	}
 	m.loads = partitionLoads(len(in.Table.Partitions), in.PartitionLoads, requests)
 	m.present = m.placementOf(in.Table)
-	m.measureCoreSets()
+	m.measurePools()
+	m.measureDisks()
 	m.divideCPUTime()
 	m.measureCosts()
 	m.describeNewNode()
 	return m
 }
 
-// known yields the nodes whose load is known. It keeps the order of the members, so that sums are reproducible.
-func (m *Model) known(yield func(ring.NodeID, *node) bool) {
-	for i := range m.table.Members {
-		id := m.table.Members[i].Node
-		if n := m.nodes[id]; n != nil && !yield(id, n) {
+// known yields the nodes whose load is known, in the order of the partition map.
+func (m *Model) known(yield func(ring.NodeID, *member) bool) {
+	for _, n := range m.members[:len(m.nodes)] {
+		if !yield(ring.NodeID(n.id), n) {
 			return
 		}
 	}
 }
 
-// measureCoreSets finds the cores that the nodes of each machine have together: those that they use, and the idle ones.
-func (m *Model) measureCoreSets() {
-	used, counted := map[uint64]float64{}, map[uint64]bool{}
-	for id, n := range m.known {
-		if n.coreSet == 0 || counted[n.process] {
-			continue
-		}
-		counted[n.process] = true
-		used[n.coreSet] += n.processCores
-		cores := float64(max(m.reports[id].Meter.coreSet.GetCores(), 1))
-		m.coreSets[n.coreSet] = min(max(used[n.coreSet]+n.idleCores, minCoreSetShare*cores), cores)
-	}
-}
-
-// divideCPUTime finds the cores that each node needs. That is never more than its part of what the process uses.
+// divideCPUTime finds the cores that each member needs. That is never more than its part of what the process uses.
 func (m *Model) divideCPUTime() {
 	processCosts := map[uint64]float64{}
-	for _, n := range m.known {
-		processCosts[n.process] += n.totalCost()
+	for _, n := range m.members {
+		processCosts[n.meter.process] += n.totalCost()
 	}
-	for _, n := range m.known {
+	for _, n := range m.members {
 		needed := saturationFactor * (n.requestCost + m.present.writeFactor*n.recordCost)
-		n.cores = n.usedCores * min(needed, n.totalCost()) / processCosts[n.process]
+		n.cores = n.usedCores * min(needed, n.totalCost()) / processCosts[n.meter.process]
 	}
 }
 
@@ -145,60 +156,71 @@ func (m *Model) measureCosts() {
 
 // describeNewNode assumes that a new node has the mean quota. It shares what all present nodes share, as in kring dev.
 func (m *Model) describeNewNode() {
-	seen := 0
 	for _, n := range m.known {
-		if seen == 0 && len(m.nodes) > 1 {
-			m.newNode.process, m.newNode.coreSet = n.process, n.coreSet
+		if n == m.members[0] && len(m.nodes) > 1 {
+			m.newNode.pools, m.newNode.disk = slices.Clone(n.pools), n.disk
 		}
-		if n.process != m.newNode.process {
-			m.newNode.process = 0
-		}
-		if n.coreSet != m.newNode.coreSet {
-			m.newNode.coreSet = 0
+		m.newNode.pools = slices.DeleteFunc(m.newNode.pools, func(p int) bool { return !slices.Contains(n.pools, p) })
+		if n.disk != m.newNode.disk {
+			m.newNode.disk = 0
 		}
 		m.newNode.quotaCores += n.quotaCores / float64(len(m.nodes))
-		seen++
 	}
 }
 
-// load is the load of a node, as a part of what it could serve.
+// load is the load of a member, as a part of what it could serve.
 type load struct {
-	cpu, disk float64
+	cpu, disk usage
+	waiting   float64 // see member.waiting
 	// Many devices serve several operations at once, and have room even if they are never idle. Only a queue proves
 	// that the time is scarce.
 	diskHasQueue bool
 }
 
+// usage is the part of a resource that a member needs, together with the others that share it.
+type usage struct {
+	part       float64
+	sharedWith int
+	minor      bool // one of the others needs more of it
+}
+
 // Forecast has the loads of the nodes for one placement.
 type Forecast struct {
-	ids   []ring.NodeID // those whose load is known
-	loads map[ring.NodeID]load
+	ids       []ring.NodeID // those whose load is known
+	loads     map[ring.NodeID]load
+	placement placement
+	demands   []demand // for each of Model.pools
 }
 
 // forecast returns the loads of members. Each node keeps its present load, plus the cost of the shares that it gains.
 func (m *Model) forecast(members []ring.Member, p placement) *Forecast {
-	f := &Forecast{loads: make(map[ring.NodeID]load, len(members))}
-	nodes := make([]node, 0, len(members))
-	processes, coreSets := map[uint64]float64{}, map[uint64]float64{}
+	f := &Forecast{loads: make(map[ring.NodeID]load, len(members)), placement: p, demands: make([]demand, len(m.pools))}
+	nodes, disks := make([]member, 0, len(members)), map[uint64]demand{}
 	for i := range members {
 		id := members[i].Node
 		n, known := m.nodeAfter(id, p)
 		if !known {
 			continue
 		}
+		if p.shares[id].copy == 0 { // what the others need is no load of a node that serves nothing
+			n.pools, n.disk = nil, 0
+		}
 		f.ids, nodes = append(f.ids, id), append(nodes, n)
-		processes[n.process] += n.cores
-		coreSets[n.coreSet] += n.cores
+		addDemands(f.demands, &n)
+		disks[n.disk] = disks[n.disk].with(n.diskTime)
+	}
+	for _, g := range m.gateways {
+		addDemands(f.demands, g)
 	}
 	for i, id := range f.ids {
-		n, s := &nodes[i], p.shares[id]
-		l := load{cpu: n.cores / n.quotaCores, disk: n.diskTime, diskHasQueue: n.queuedTime >= minQueuedTime}
-		l.cpu = max(l.cpu, min(m.copyCores*s.copy*p.writeFactor, n.cores)/maxWriteCores)
-		if n.process != 0 && s.copy > 0 {
-			l.cpu = max(l.cpu, processes[n.process]/n.quotaCores)
+		n := &nodes[i]
+		l := m.cpuLoad(n, f.demands)
+		if writes := min(m.copyCores*p.shares[id].copy*p.writeFactor, n.cores) / maxWriteCores; writes > l.cpu.part {
+			l.cpu = usage{part: writes}
 		}
-		if n.coreSet != 0 && s.copy > 0 {
-			l.cpu = max(l.cpu, coreSets[n.coreSet]/m.coreSets[n.coreSet])
+		l.disk, l.diskHasQueue = usage{part: n.diskTime}, n.queuedTime >= minQueuedTime
+		if n.disk != 0 {
+			l.disk = disks[n.disk].usage(n.diskTime, 1)
 		}
 		f.loads[id] = l
 	}
@@ -206,8 +228,8 @@ func (m *Model) forecast(members []ring.Member, p placement) *Forecast {
 }
 
 // nodeAfter returns a node with the shares that it has in p, and whether its load is known.
-func (m *Model) nodeAfter(id ring.NodeID, p placement) (node, bool) {
-	var n node
+func (m *Model) nodeAfter(id ring.NodeID, p placement) (member, bool) {
+	var n member
 	switch {
 	case m.nodes[id] != nil:
 		n = *m.nodes[id]
@@ -218,7 +240,7 @@ func (m *Model) nodeAfter(id ring.NodeID, p placement) (node, bool) {
 	}
 	before, after := m.present.shares[id], p.shares[id]
 	if before.copy > 0 && after.copy == 0 {
-		n.cores, n.diskTime = 0, 0
+		n.cores, n.diskTime, n.waiting = 0, 0, 0
 		return n, true
 	}
 	primaries := after.primary - before.primary
@@ -240,30 +262,23 @@ func (m *Model) Balanced(t *ring.Table) *Forecast {
 	return m.forecast(members, m.balanced(members))
 }
 
-// Utilization returns the figures of a node whose data has grown by addedBytes, or nil if none is known.
-func (m *Model) Utilization(f *Forecast, id ring.NodeID, addedBytes int64) *kringv1.Utilization {
-	u := &kringv1.Utilization{SpacePercent: m.spacePercent(m.reports[id].Load, addedBytes)}
-	if l, known := f.loads[id]; known {
-		u.CpuPercent, u.DiskPercent = new(percent(l.cpu)), new(percent(l.disk))
-	} else if u.SpacePercent == nil {
-		return nil
+// Utilizations returns the figures of the nodes that have any, once their data has grown by addedBytes, which may be
+// nil.
+func (m *Model) Utilizations(f *Forecast, addedBytes map[ring.NodeID]int64) map[ring.NodeID]*kringv1.Utilization {
+	all := make(map[ring.NodeID]*kringv1.Utilization, len(m.reports))
+	for id, space := range m.spaces(f.placement, addedBytes) {
+		all[id] = &kringv1.Utilization{SpacePercent: new(percent(space.part))}
 	}
-	return u
+	for id, l := range f.loads {
+		if all[id] == nil {
+			all[id] = &kringv1.Utilization{}
+		}
+		all[id].CpuPercent, all[id].DiskPercent = new(l.cpuPercent()), new(percent(l.disk.part))
+	}
+	return all
 }
 
-// spacePercent compares a node's data with what it could store until its disk is low. nil: not known.
-func (m *Model) spacePercent(report *kringv1.Load, addedBytes int64) *uint32 {
-	if report.GetDiskFreeBytes() == 0 && !report.GetDiskFull() {
-		return nil
-	}
-	used, room := float64(report.GetBytesOnDisk()), 0.0
-	if !report.GetDiskFull() {
-		room = max(float64(report.GetDiskFreeBytes())-float64(m.minFreeBytes), 0)
-	}
-	if used+room == 0 {
-		return new(uint32(100))
-	}
-	return new(percent(max(used+float64(addedBytes), 0) / (used + room)))
-}
+// cpuPercent returns the CPU figure. A member that waits for a processor has little room, however little it does.
+func (l load) cpuPercent() uint32 { return percent(max(l.cpu.part, l.waiting)) }
 
 func percent(part float64) uint32 { return uint32(math.Round(100 * min(part, 1e4))) }

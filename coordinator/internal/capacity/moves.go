@@ -13,6 +13,6 @@ func (f *Forecast) MoveShares(later *Forecast) func(ring.NodeID) float64 {
 		if !known {
 			return movecost.MinShare
 		}
-		return movecost.Share((f.loads[id].cpu + end.cpu) / 2)
+		return movecost.Share((f.loads[id].cpu.part + end.cpu.part) / 2)
 	}
 }

@@ -24,10 +24,14 @@ const (
 
 // addCapacity adds each node's utilization to a plan, and what that means for the change.
 func (c *Cluster) addCapacity(out *kringv1.OperationPlan, t *dryRun, now, then *capacity.Forecast) {
+	added := make(map[ring.NodeID]int64, len(out.GetNodes()))
 	for _, n := range out.GetNodes() {
-		id, added := ring.NodeID(n.GetNodeId()), int64(n.GetBytes().GetAfter())-int64(n.GetBytes().GetBefore())
-		n.UtilizationBefore = c.Capacity.Utilization(now, id, 0)
-		n.UtilizationAfter = c.Capacity.Utilization(then, id, added)
+		added[ring.NodeID(n.GetNodeId())] = int64(n.GetBytes().GetAfter()) - int64(n.GetBytes().GetBefore())
+	}
+	figuresNow, figuresThen := c.Capacity.Utilizations(now, nil), c.Capacity.Utilizations(then, added)
+	for _, n := range out.GetNodes() {
+		id := ring.NodeID(n.GetNodeId())
+		n.UtilizationBefore, n.UtilizationAfter = figuresNow[id], figuresThen[id]
 	}
 	warn := func(text string) { out.Verdict.Warnings = append(out.Verdict.Warnings, text) }
 	before, after := now.Peak(), then.Peak()

@@ -42,7 +42,7 @@ func TestUtilizationBeforeAndAfter(t *testing.T) {
 	}
 	p := w.try(drain("n4"))
 	require.InDeltaSlice(t, []uint32{60, 80, 33, 38}, figures(p.GetNodes()[0]), 4)
-	require.Equal(t, []uint32{60, 0, 33, 21}, figures(p.GetNodes()[3]))
+	require.Equal(t, []uint32{60, 0, 33, 0}, figures(p.GetNodes()[3]))
 	require.Contains(t, strings.Join(p.GetNotes(), "\n"), "of its CPU (now: 60% of its CPU)")
 	require.Contains(t, strings.Join(p.GetVerdict().GetWarnings(), "\n"), "requests may time out")
 
