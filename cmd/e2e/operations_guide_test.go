@@ -63,9 +63,9 @@ func (h *hosts) followOperationsGuide(onWorkstation func(script string) string) 
 	until := func(condition string) {
 		onWorkstation("for _ in {1..600}; do " + condition + " && exit; sleep 0.1; done; kring members; exit 1")
 	}
-	until(`kring status | grep -E '^capacity +n. needs [0-9]+% of its .*; without n.'`)
+	until(`kring status | tr -s ' \n' ' ' | grep -E 'capacity .*n. needs [0-9]+% of its .*; without n.'`)
 	examples := map[string]string{
-		"kring status":                      `capacity +n\d needs`,
+		"kring status":                      `capacity +(n\d|gateway \S+) needs`,
 		"kring rebalance --dry-run --add 1": `(?s)CPU +THEN.*only its own zone \(rack-1\).*add 3 nodes instead`,
 	}
 	for _, example := range regexp.MustCompile(`(?m)^\$ (.*)`).FindAllStringSubmatch(guide, -1) {

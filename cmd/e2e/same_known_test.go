@@ -34,6 +34,10 @@ func (d *difference) explains(request, was, now, change string) bool {
 // knownDifferences lists all differences from a release. Keep each entry so narrow that it hides no other change.
 var knownDifferences = []difference{
 	{
+		section: unreleased, words: "`capacity.gateway` and each gateway's `utilization`", reason: "new fields",
+		change: `(\.capacity\.(gateway|\w+\.(shared_with|waiting))|\.gateways\[\d+\]\.utilization)\b[^:]*: absent → `,
+	},
+	{
 		section: "0.14.0", words: "a 304 has `Kring-TTL`", reason: "a cache kept the TTL of its first answer",
 		now: `^answer: 304`, change: `header\.Kring-Ttl: absent → `,
 	},

@@ -179,6 +179,8 @@ type Gateway struct {
 	Version string    `json:"version,omitempty"` // of the running program; empty: not known
 
 	NearReads *NearReads `json:"near_reads,omitempty"` // nil: the gateway has no zone
+
+	Utilization *Utilization `json:"utilization,omitempty"` // nil: not known
 }
 
 // Member is a node in the partition map.

@@ -16,7 +16,10 @@ func viewBottleneck(b *kringv1.Bottleneck) *api.Bottleneck {
 	if b == nil {
 		return nil
 	}
-	return &api.Bottleneck{Node: b.GetNodeId(), Resource: b.GetResource(), Percent: b.GetPercent()}
+	return &api.Bottleneck{
+		Node: b.GetNodeId(), Resource: b.GetResource(), Percent: b.GetPercent(),
+		SharedWith: int(b.GetSharedWith()), Waiting: b.GetWaiting(),
+	}
 }
 
 func viewCapacity(c *kringv1.Capacity) *api.Capacity {
@@ -26,6 +29,7 @@ func viewCapacity(c *kringv1.Capacity) *api.Capacity {
 	v := &api.Capacity{
 		Busiest: viewBottleneck(c.GetBusiest()), AfterLoss: viewBottleneck(c.GetAfterLoss()), LostNode: c.GetLostNode(),
 		NodesToAdd: int(c.GetNodesToAdd()), UnknownNodes: int(c.GetUnknownNodes()),
+		Gateway: viewBottleneck(c.GetGateway()),
 	}
 	v.Summary = v.Text()
 	return v

@@ -48,6 +48,7 @@ func Members(c *kringv1.GetClusterResponse) api.Members {
 		v.Gateways = append(v.Gateways, api.Gateway{
 			ID: m.GetId(), Address: m.GetHttpAddress(), HeartbeatMillisAgo: m.GetLastHeartbeatMillisAgo(), Started: timeOf(m.GetStartedUnixMillis()),
 			NearReads: viewNearReads(m.GetNearReads()), Version: m.GetVersion(),
+			Utilization: viewUtilization(m.GetUtilization()),
 		})
 	}
 	return v

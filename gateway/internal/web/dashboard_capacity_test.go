@@ -21,10 +21,15 @@ func TestPageShowsCapacity(t *testing.T) {
 		for _, n := range big.Info.Nodes {
 			n.Utilization = &kringv1.Utilization{CpuPercent: new(uint32(91)), SpacePercent: new(uint32(0))}
 		}
+		big.Info.Nodes[1].Utilization.DiskPercent = new(uint32(97))
+		gateway := &kringv1.Utilization{CpuPercent: new(uint32(42))}
+		big.Info.Gateways = []*kringv1.GatewayInfo{{Id: "g1", Utilization: gateway}}
 	}), browser.Open(t)
 	p.Navigate("http://" + h.address)
 	p.UntilText(".capacity", "n001 needs 91% of its CPU")
-	p.UntilText("td.cpu", "91%")
+	p.UntilText("td.scarcest", "91% CPU")
+	p.UntilText(".nodes table", "97% disk time")
+	p.UntilText(".members", "42% CPU")
 	p.Eval(`document.querySelector('.nodes tbody .name').click()`, nil)
 	p.UntilText(".nodes .facts", "Disk time")
 	require.Regexp(t, `CPU\s+91%\s+Disk time\s+\?\s+Space\s+0%`, p.Text(".nodes .facts"))

@@ -24,8 +24,9 @@ down soon; a "leaving" one is shutting down cleanly. No request waits for a "sid
 after + counts those that are catching up. The copies of a node that is down or full are "waiting". If the cluster has
 groups, GROUP shows which nodes share their partitions.
 
-CPU, DISK TIME and SPACE show the present load of a node in percent of what it could serve. CPU is an estimate, and
-usually far below what "top" shows, because a node with time to spare batches less.
+CPU, DISK TIME and SPACE show the present load of a node or gateway in percent of what it could serve. CPU is an
+estimate, and usually far below what "top" shows, because a member with time to spare batches less. Members that share
+a CPU quota, cores or a disk show their combined load.
 
 A ? stands for what is not known, such as the load of a node that is down, or a version up to 0.13.0. Without a
 leading coordinator, the state of the nodes is "unknown" too.`
@@ -85,6 +86,7 @@ func printMembersWithin(w io.Writer, m *api.Members, width int) error {
 			state = "not responding"
 		}
 		add(g.Version, g.ID, "gateway", g.Address, state)
+		rows[len(rows)-1][slices.Index(header, "CPU")], _, _ = g.Utilization.Cells()
 	}
 	if err := writeMemberTables(w, header, rows, width); err != nil {
 		return err
@@ -101,7 +103,7 @@ func printMembersWithin(w io.Writer, m *api.Members, width int) error {
 	return err
 }
 
-// writeMemberTables prints one table. If that is wider than the terminal, the load of the nodes gets a second one.
+// writeMemberTables prints one table. If that is wider than the terminal, the load of the members gets a second one.
 func writeMemberTables(w io.Writer, header []string, rows [][]string, width int) error {
 	var whole strings.Builder
 	if err := output.WriteTable(&whole, header, rows); err != nil {
@@ -116,7 +118,7 @@ func writeMemberTables(w io.Writer, header []string, rows [][]string, width int)
 	var members, loads [][]string
 	for _, row := range rows {
 		members = append(members, slices.Concat(row[:from], row[to:]))
-		if row[from] != "" {
+		if row[slices.Index(header, "CPU")] != "" {
 			loads = append(loads, slices.Concat(row[:1], row[from:to]))
 		}
 	}
@@ -126,7 +128,7 @@ func writeMemberTables(w io.Writer, header []string, rows [][]string, width int)
 	if _, err := fmt.Fprintln(w); err != nil {
 		return err
 	}
-	return output.WriteTable(w, slices.Concat([]string{"NODE"}, header[from:to]), loads)
+	return output.WriteTable(w, slices.Concat([]string{"ID"}, header[from:to]), loads)
 }
 
 // unknown is the cell for a value that is not known.

@@ -48,12 +48,14 @@ func TestMembersFitATerminal(t *testing.T) {
 			Report:      &api.Report{Version: "0.14.0", Load: &api.Load{BytesOnDisk: 100 << 20}},
 			Utilization: &api.Utilization{CPUPercent: new(uint32(79))},
 		}},
+		Gateways: []api.Gateway{{ID: "g1", Utilization: &api.Utilization{CPUPercent: new(uint32(42))}}},
 	}
 	for width, tables := range map[int]int{80: 2, 100: 2, 200: 1, 0: 1} {
 		var b strings.Builder
 		require.NoError(t, printMembersWithin(&b, m, width))
 		require.Len(t, strings.Split(b.String(), "\n\n"), tables, width)
 		require.Regexp(t, `n1 .*768 .*100.0 MiB +79%`, b.String())
+		require.Regexp(t, `g1 .* 42%`, b.String())
 		require.Regexp(t, `n1 .*rack-1 .*0.14.0`, b.String())
 		if tables > 1 {
 			require.NotRegexp(t, `.{81}|c1 *\n`, b.String())

@@ -32,7 +32,8 @@ const statusHelp = `Show the health of the cluster, what is wrong, and what help
   unknown    no leading coordinator answers; reads and writes continue
 
 "capacity" names the scarcest resource of the busiest node: CPU, disk time or disk space. It also estimates the highest
-load after the loss of one node. Above 100%, a warning says how many nodes to add.
+load after the loss of one node. Above 100%, a warning says how many nodes to add. If a gateway is fuller than all
+nodes, it comes first.
 
 Nodes with problems are down, "suspect" (late with heartbeats, perhaps down), "leaving" (shutting down cleanly),
 "sidelined" (slow, so no request waits for it), "full" (out of disk space, so writes continue without it) or "joining" (catching

@@ -1,5 +1,6 @@
-// Coordinators and gateways: the leader, and the members that do not respond.
+// Coordinators and gateways: the leader, the load of the gateways, and the members that do not respond.
 
+import { figure } from './capacity.js'
 import { inOrder } from './colours.js'
 import { h } from './dom.js'
 import { now, state } from './feed.js'
@@ -10,8 +11,8 @@ const MOST = 12 // shown; those that do not respond come first
 export function members() {
   const coordinators = state.members?.coordinators ?? [], gateways = state.members?.gateways ?? [] // null without a coordinator
   const all = [
-    ...coordinators.map(c => ({ id: c.id, key: `c ${c.id}`, role: c.leader ? 'leading coordinator' : 'coordinator', up: c.alive, started: c.started })),
-    ...gateways.map(g => ({ id: g.id, key: `g ${g.id}`, role: 'gateway', up: !g.silent, started: g.started, address: g.address })),
+    ...coordinators.map(c => ({ id: c.id, key: `c ${c.id}`, role: c.leader ? 'leading coordinator' : 'coordinator', up: c.alive, started: c.started, cpu: undefined })),
+    ...gateways.map(g => ({ id: g.id, key: `g ${g.id}`, role: 'gateway', up: !g.silent, started: g.started, address: g.address, cpu: g.utilization?.cpu_percent })),
   ]
   if (!state.members) return null
   const order = new Map(inOrder(all.map(m => m.id)).map((id, i) => [id, i]))
@@ -21,6 +22,7 @@ export function members() {
     h('header', {}, h('h2', {}, 'Coordinators and gateways')),
     !coordinators.some(c => c.leader) && h('p', { class: 'muted' }, 'Not known: no leading coordinator answers.'),
     h('ul', {}, all.slice(0, MOST).map(m => h('li', { key: m.key }, h('b', {}, open(m)), h('span', {}, ` ${m.role}`),
-      m.up ? m.started && h('span', {}, `, up ${span(now() - Date.parse(m.started))}`) : h('em', { class: 'down' }, 'not responding')))),
+      m.up ? m.started && h('span', {}, `, up ${span(now() - Date.parse(m.started))}`) : h('em', { class: 'down' }, 'not responding'),
+      m.cpu !== undefined && h('span', {}, ', ', figure(m.cpu, 'CPU'))))),
     all.length > MOST && h('p', { class: 'foot muted' }, `and ${count(all.length - MOST, 'other')}`))
 }

@@ -2,7 +2,7 @@
 
 import { changing } from './account.js'
 import { UNEVEN } from './balance.js'
-import { capacityText, cpuCell, resources } from './capacity.js'
+import { capacityText, resources, scarcestCell } from './capacity.js'
 import { inOrder } from './colours.js'
 import { added, dev, killOrStart, slowOrHeal } from './dev.js'
 import { h } from './dom.js'
@@ -81,7 +81,7 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
   if (sorted.length > FIXED) sorted.sort((a, b) => urgency(b, parts) - urgency(a, parts))
   const shown = sorted.filter((n, i) => all || i < FEW || n.node === selected)
   const columns = [['Node'], placed && [known.some(n => n.group) ? known.some(n => n.zone) ? 'Zone, group' : 'Group' : 'Zone', 'zone'], ['Primaries', 'primaries'], ['Copies', 'share'], ['Bytes', 'share wide'],
-    [measured ? 'Load/s' : 'Requests/s', 'share wide'], ['p99', 'wide'], estimated && ['CPU', 'wide'], !dev.known && ['Disk free', 'wide']].filter(c => c !== false)
+    [measured ? 'Load/s' : 'Requests/s', 'share wide'], ['p99', 'wide'], estimated && ['Used', 'scarcest'], !dev.known && ['Disk free', 'wide']].filter(c => c !== false)
   /** @param {Api['Node']} n */
   const row = n => {
     const load = reported(n), open = n.node === selected, joining = catchingUp(n), failing = load && load.errors_per_second > 0
@@ -95,7 +95,7 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
         : copies(n, joining > 0 && h('em', { class: 'joining' }, `+${number(joining)}`)),
       cells.map(cell => cell(n)),
       h('td', { class: 'wide' }, load?.p99_us ? latency(load.p99_us) : '–'),
-      estimated && cpuCell(n),
+      estimated && scarcestCell(n),
       !dev.known && h('td', { class: 'wide' }, load?.disk_free_bytes ? bytes(load.disk_free_bytes) : '–'), // in kring dev, all nodes share one disk
       dev.known && h('td', { class: 'orders', onpointerenter: e => point(null, e) }, killOrStart(n.node, attempt), ' ', slowOrHeal(n.node, attempt), ' ', button('Remove', () => act('remove', n), { class: 'small', 'aria-label': `Plan to remove ${n.node}` }))),
     open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: columns.length + Number(Boolean(dev.known)) }, details(n), actions(n, act)))]
