@@ -54,7 +54,7 @@ type batch struct {
 
 	lineMemory      core.MemoryCharge // charged to Core.BodyMemory: the lineCost of each line in progress
 	readAheadMemory core.MemoryCharge // charged to Core.ReadAheadMemory: values that wait for the answers of earlier lines
-	heldMemory      core.MemoryCharge // charged to Core.HeldMemory: heldAnswers, and the upload that was read ahead
+	heldMemory      core.MemoryCharge // charged to Core.HeldMemory: all that waits for the end of the upload
 	liveness        clientLiveness
 	upload          *upload
 	startedLines    atomic.Uint64
@@ -63,7 +63,6 @@ type batch struct {
 
 	heldAnswers    spool        // answers that wait for the end of the upload
 	pendingAnswers jsonout.Text // answers that follow heldAnswers
-	chargedBytes   int          // the part of Exchange.Memory that pendingAnswers uses
 	total          api.BatchTotal
 }
 
@@ -373,6 +372,9 @@ func (b *batch) runGet(ctx context.Context, number uint64, op *lineOp, first <-c
 		return failedLine(number, kverr.As(ctx.Err()), true)
 	}
 	memory := &b.exchange.Memory
+	if !b.duplex && !b.upload.hasEnded() { // the value may wait for its client, and must not take the room of answers
+		memory = &b.heldMemory
+	}
 	answer, err = core.ReadMetered(ctx, memory, func(bytes int) error { return b.awaitMemory(ctx, memory, bytes) }, read)
 	if err != nil {
 		return failedLine(number, kverr.As(err), true)

@@ -46,19 +46,14 @@ func (b *batch) appendAnswer(ctx context.Context, a *batchAnswer) error {
 	if a.err != nil || !b.quiet {
 		b.pendingAnswers.AppendObject(a.text, a.value, appendLineString)
 	}
-	if size := core.ChargedBytes(len(a.value)); a.charge == &b.exchange.Memory {
-		b.chargedBytes += size
-	} else {
-		defer b.readAheadMemory.Add(-size)
+	if size := core.ChargedBytes(len(a.value)); size > 0 {
+		defer a.charge.Add(-size) // by then, the value is sent, is in heldAnswers, or is small
 	}
 	b.liveness.sawOutage = b.liveness.sawOutage || a.isOutage()
 	if err := b.checkClient(); err != nil {
 		return err
 	}
 	full := b.pendingAnswers.RetainedBytes() >= streamWriteBytes // a connection has memory for one write
-	if !full {
-		b.releasePendingMemory()
-	}
 	if full && !b.mayAnswer() {
 		b.holdAnswers(ctx)
 	}
@@ -78,7 +73,6 @@ func (b *batch) holdAnswers(ctx context.Context) {
 		blocks = append(blocks, compress(piece))
 	}
 	b.pendingAnswers.Reset()
-	b.releasePendingMemory()
 	err := b.heldAnswers.push(reserve, blocks...)
 	switch held, limit := b.heldAnswers.size(), b.maxHeldBytes(); {
 	case err != nil:
@@ -90,11 +84,6 @@ func (b *batch) holdAnswers(ctx context.Context) {
 	if err != nil && !b.mayAnswer() {
 		b.upload.discard(err)
 	}
-}
-
-func (b *batch) releasePendingMemory() {
-	b.exchange.Memory.Add(-b.chargedBytes)
-	b.chargedBytes = 0
 }
 
 // whileWaiting runs at each tick of a wait for the next answer.
@@ -122,7 +111,6 @@ func (b *batch) flush() error {
 
 // write writes the collected answers. The last of them leave with the end of the answer.
 func (b *batch) write() error {
-	defer b.releasePendingMemory()
 	b.liveness.silentSince = time.Now()
 	for {
 		text, err := b.heldAnswers.pop()

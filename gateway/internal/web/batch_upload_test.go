@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -332,4 +333,32 @@ func TestPausingBatchesLeaveMemoryForOtherAnswers(t *testing.T) {
 		return h.server.core.HeldMemory.Used() > 5<<19 && h.server.core.AnswerMemory.Used() == 0
 	})
 	require.Len(t, h.do(http.MethodGet, "/v1/kv/large?timeout=50s", nil).body, 1<<20)
+}
+
+// TestPausingBatchesReadOnlyWhatTheyCanHold: a batch that waited for memory with its value had no charge for it.
+func TestPausingBatchesReadOnlyWhatTheyCanHold(t *testing.T) {
+	const batches = 40
+	var calls atomic.Int64
+	h := start(t, func(s *settings) {
+		s.MaxAnswerBytes = 4 << 20
+		s.Client.(*twin).before = func(context.Context, string, []byte) error {
+			calls.Add(1)
+			return nil
+		}
+	})
+	h.do(http.MethodPut, "/v1/kv/large", []byte(randomText(1<<20)))
+	var before, after runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&before)
+	for range batches {
+		earlier, c := calls.Load(), h.dial()
+		t.Cleanup(func() { require.NoError(t, c.Close()) })
+		_, err := fmt.Fprintf(c, "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9999\r\n\r\n%s\n",
+			`{"op":"get","key":"large"}`)
+		require.NoError(t, err)
+		await.Until(t, "the batch to read", func() bool { return calls.Load() > earlier })
+	}
+	runtime.GC()
+	runtime.ReadMemStats(&after)
+	require.Less(t, int64(after.HeapAlloc)-int64(before.HeapAlloc), int64(batches<<20/2))
 }
