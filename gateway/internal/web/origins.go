@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -71,8 +72,14 @@ func (c *originCheck) handleCORS(x *exchange.Exchange, r *http.Request) (answere
 		header.Add("Vary", "Origin")
 	}
 	if !c.allows(origin, r) {
-		if preflight || c.sameOrigin.Check(r) != nil {
-			return false, errCrossOrigin(origin, r)
+		mayEmbed := origin == "" && len(c.allowed) > 0 && c.allows(refererOrigin(r), r)
+		if mayEmbed {
+			header.Add("Vary", "Referer")
+		} else {
+			header["Cross-Origin-Resource-Policy"] = sameOriginPolicy
+		}
+		if preflight || c.sameOrigin.Check(r) != nil || isEmbedded(r) && !mayEmbed {
+			return false, errCrossOrigin(cmp.Or(origin, refererOrigin(r)), r)
 		}
 		return false, nil
 	}
@@ -87,6 +94,26 @@ func (c *originCheck) handleCORS(x *exchange.Exchange, r *http.Request) (answere
 	header.Set("Access-Control-Max-Age", preflightMaxAge)
 	x.WriteHeader(http.StatusNoContent)
 	return true, nil
+}
+
+// Without CORS, a page can still run an answer as a script, show it as an image, or learn its status from an object
+// element. Such a request names its page only in Referer. sameOriginPolicy makes the browser drop the answer. Frames
+// and objects ignore it, so isEmbedded finds those.
+var sameOriginPolicy = []string{"same-origin"}
+
+// isEmbedded reports whether a page of another origin has sent a request that is not the opening of a link.
+func isEmbedded(r *http.Request) bool {
+	site := r.Header["Sec-Fetch-Site"]
+	return len(site) > 0 && site[0] != "same-origin" && site[0] != "none" && r.Header["Sec-Fetch-Dest"] != nil &&
+		r.Header.Get("Sec-Fetch-Dest") != "document"
+}
+
+func refererOrigin(r *http.Request) string {
+	page, err := url.Parse(r.Referer())
+	if err != nil || page.Host == "" {
+		return ""
+	}
+	return page.Scheme + "://" + page.Host
 }
 
 // errCrossOrigin explains the refusal of a page. Over plain HTTP, browsers send no Sec-Fetch-Site, and the check compares

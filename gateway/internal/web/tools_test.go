@@ -74,6 +74,28 @@ func TestAllowedOrigins(t *testing.T) {
 	}
 }
 
+func TestOnlyAllowedPagesEmbedAnswers(t *testing.T) {
+	h := start(t, func(c *settings) { c.AllowedOrigins = []string{"https://app.example"} })
+	const other, policy = "Sec-Fetch-Site: cross-site", "Cross-Origin-Resource-Policy"
+	require.Equal(t, 201, h.do("PUT", "/v1/kv/a", []byte("v")).StatusCode)
+	for key, status := range map[string]int{"/v1/kv/a": 200, "/v1/kv/absent": 404} {
+		require.Equal(t, "same-origin", h.do("GET", key, nil).Header.Get(policy), "plain HTTP has no Sec-Fetch-Site")
+		require.Equal(t, status, h.do("GET", key, nil, other, "Sec-Fetch-Dest: document").StatusCode, "a link")
+		for _, element := range []string{"script", "image", "object", "iframe", "empty"} {
+			element = "Sec-Fetch-Dest: " + element
+			a := h.do("GET", key, nil, other, element, "Referer: https://app.example.org/")
+			require.Equal(t, "cross_origin", a.problem(t).Code)
+			require.Equal(t, 403, h.do("GET", key, nil, other, element).StatusCode)
+			require.Equal(t, status, h.do("GET", key, nil, "Sec-Fetch-Site: same-origin", element).StatusCode)
+			for _, page := range []string{"Referer: https://app.example/shop", "Origin: https://app.example"} {
+				a = h.do("GET", key, nil, other, element, page)
+				require.Equal(t, status, a.StatusCode)
+				require.Empty(t, a.Header.Get(policy))
+			}
+		}
+	}
+}
+
 func TestRefusalsBehindAProxyNameTheFlag(t *testing.T) {
 	h := start(t)
 	detail := h.do("PUT", "/v1/kv/a", []byte("v"), "Origin: http://kv.example:81").problem(t).Detail
