@@ -169,9 +169,36 @@ func TestVirtualLogsWithoutExpiries(t *testing.T) {
 			})
 			require.NoError(t, err)
 			var changes kringv1.BackupRecords
-			require.NoError(t, changes.UnmarshalVT(resp.GetPages()[0].GetRecords()))
+			require.NoError(t, changes.UnmarshalVTUnsafe(resp.GetPages()[0].GetRecords()))
 			require.Len(t, changes.GetRecords(), want)
 			require.Equal(t, "deleted", string(changes.GetRecords()[0].GetKey()))
+		}
+	})
+}
+
+func TestVirtualWatchBeginsWithoutExpiredKeys(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		v := newVirtual(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1})
+		v.healthy()
+		cl := v.client()
+		mustPut(t, cl, "live", "value", client.TTL(time.Hour))
+		for _, skipsRenewals := range []bool{false, true} {
+			mustPut(t, cl, "expired", "value", client.TTL(time.Second))
+			require.NoError(t, v.members[0].node.fence.Pause(2, []byte("expired"), time.Hour)) // no sweep finds the key
+			v.pass(2 * time.Second)
+			var keys []string
+			options := client.WatchOptions{Initial: true, SkipRenewals: skipsRenewals}
+			for change, err := range cl.Watch(t.Context(), client.Range{}, options) {
+				require.NoError(t, err)
+				if change.Kind == client.ChangeSynced {
+					break
+				}
+				if change.Kind == client.ChangePut {
+					keys = append(keys, string(change.Key))
+				}
+			}
+			require.Equal(t, []string{"live"}, keys, "skips renewals: %t", skipsRenewals)
+			require.NoError(t, v.members[0].node.fence.Pause(2, nil, 0))
 		}
 	})
 }

@@ -132,7 +132,7 @@ func (w *watchRun) scanOnce(ctx context.Context, timeout time.Duration, use func
 		defer func() { feeds.scanStall.Store(stall) }()
 	}
 	s := newScan(w.client, &Range{Prefix: []byte(w.filter.Key), Start: w.start, End: w.end, Values: w.filter.Values})
-	s.timeout, s.keepExpired = timeout, true
+	s.timeout, s.keepExpired = timeout, w.skipsRenewals
 	if err = use(ctx, s); err == nil || len(s.unassigned) == 0 || ctx.Err() != nil {
 		return nil, err
 	}

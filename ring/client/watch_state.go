@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/internal/knob"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -128,7 +129,12 @@ func (w *watchRun) readState(ctx context.Context, s *scan, keys *int) (batch []*
 		}
 		change := changeOf(&kringv1.FeedChange{Item: item}, w.filter.Values)
 		page.lastKey, size = change.Key, size+change.size()
-		if change.Version <= at[ring.PartitionOf(change.Key, uint32(len(at)))] {
+		if change.Version > at[ring.PartitionOf(change.Key, uint32(len(at)))] {
+			continue
+		}
+		if gone, err := w.hasExpired(ctx, item); err != nil {
+			return nil, err
+		} else if !gone {
 			batch = append(batch, &change)
 		}
 	}
@@ -139,6 +145,20 @@ func (w *watchRun) readState(ctx context.Context, s *scan, keys *int) (batch []*
 	}
 	w.stateCursor = &page
 	return append(batch, &Change{Kind: ChangePosition, Position: w.position()}), nil
+}
+
+// hasExpired reports whether a listed key has expired. Nodes omit such keys, except for a watch that skips renewals: it
+// would never learn of a key whose last renewal is not committed yet. A read waits for that renewal.
+func (w *watchRun) hasExpired(ctx context.Context, item *kringv1.ScanResponse_Item) (bool, error) {
+	expires := item.GetAttributes().GetExpiresUnixMillis()
+	if !w.skipsRenewals || expires == 0 || time.Until(time.UnixMilli(int64(expires))) > 0 {
+		return false, nil
+	}
+	_, err := w.client.Head(ctx, item.GetKey())
+	if kverr.CodeOf(err) == kverr.NotFound {
+		return true, nil
+	}
+	return false, err
 }
 
 // skippedPartitions returns the partitions that were offline when the watch began, in order.
