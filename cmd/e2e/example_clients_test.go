@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -82,7 +83,7 @@ func (h *hosts) checkExampleClients(onWorkstation func(script string) string) {
 	}
 	examples, err := filepath.Abs("../../docs/examples")
 	require.NoError(t, err)
-	onWorkstation("kring token create shop --write shop/ > shop.token")
+	onWorkstation("kring token create shop --replace --write shop/ > shop.token")
 	page := strings.ReplaceAll(blocks(t, "docs/rest-clients.md", "sh")[0], "docs/examples", examples)
 	require.Equal(t, "1\n2\n", h.run("", h.adapt(page, "")))
 
@@ -96,8 +97,40 @@ func (h *hosts) checkExampleClients(onWorkstation func(script string) string) {
 		require.Error(t, err)
 		require.Equal(t, 1, strings.Count(string(out), "the token shop may not"), "a final error:\n%s", out)
 	}
+	ca := filepath.Join(h.dir, "trusted.pem")
+	checkExampleRecipes(t, "KRING_ADDR="+gateway, "KRING_CA="+ca, "NODE_EXTRA_CA_CERTS="+ca,
+		"KRING_TOKEN="+strings.TrimSpace(h.read(filepath.Join(h.dir, "shop.token"))))
 	h.checkRedirects(clients)
 	h.checkLossOfGateway(clients, gateway, onWorkstation)
+}
+
+// checkExampleRecipes runs the locks of docs/rest-clients.md, and the requests of the other recipes, with both clients.
+func checkExampleRecipes(t *testing.T, environment ...string) {
+	for _, c := range []struct{ command, language, rest string }{
+		{"python3 -B -c", "py", `
+held = call("PUT", "/v1/kv/shop/held?ttl=1m", b"")
+assert call("GET", "/v1/kv/shop/held?wait=10ms", None, {"If-None-Match": held.etag}).status == 304
+assert b'"version"' in call("POST", "/v1/batch?atomic=true", b'{"op":"get","key":"shop/held"}').body
+from client import watch
+assert next(e for e in watch("shop/held", skip_renewals="true") if "key" in e)["key"] == "shop/held"`},
+		{"node --input-type=module -e", "js", `
+import assert from "node:assert";
+import { watch } from "./client.mts";
+const held = await call("PUT", "/v1/kv/shop/held?ttl=1m", "");
+assert.equal((await call("GET", "/v1/kv/shop/held?wait=10ms", undefined, { "If-None-Match": held.etag })).status, 304);
+assert((await call("POST", "/v1/batch?atomic=true", '{"op":"get","key":"shop/held"}')).body.includes('"version"'));
+for await (const { key } of watch("shop/held", { skip_renewals: "true" })) if (key === "shop/held") break;`},
+	} {
+		words := append(strings.Fields(c.command), blocks(t, "docs/rest-clients.md", c.language)[0]+c.rest)
+		if _, err := exec.LookPath(words[0]); err != nil {
+			t.Logf("an example client is not tested, because it needs %s", words[0])
+			continue
+		}
+		cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
+		cmd.Dir, cmd.Env = "../../docs/examples", append(os.Environ(), environment...)
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+	}
 }
 
 // startLossyProxy forwards requests to a gateway, and breaks the connection instead of returning a successful response.

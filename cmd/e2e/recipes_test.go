@@ -27,6 +27,7 @@ func testRecipes(t *testing.T, f *fixture) {
 		require.NoError(t, err, "%s", out)
 		return strings.Fields(string(out))
 	}
+	checkExampleRecipes(t, "KRING_ADDR="+f.bases[0])
 	// Each holder prints its token before and after some work.
 	printed := run(`for who in a b c d; do (lock l $who; echo $token; curl -sfo /dev/null $KV/l; echo $token; unlock l) & done; wait`)
 	require.Len(t, printed, 8)
