@@ -16,7 +16,15 @@ func changeWithFailover[Request, Response any](
 	ctx context.Context, c *Coordinators,
 	call func(coordinatorAPI, context.Context, Request, ...grpc.CallOption) (Response, error), req Request,
 ) (Response, error) {
-	mayBeDecided := false
+	resp, _, err := repeatChange(ctx, c, call, req)
+	return resp, err
+}
+
+// repeatChange is changeWithFailover, and reports whether an attempt without an answer may have made the change.
+func repeatChange[Request, Response any](
+	ctx context.Context, c *Coordinators,
+	call func(coordinatorAPI, context.Context, Request, ...grpc.CallOption) (Response, error), req Request,
+) (_ Response, mayBeDecided bool, _ error) {
 	attempt := func(api coordinatorAPI, ctx context.Context, req Request, _ ...grpc.CallOption) (Response, error) {
 		var receiver peer.Peer // stays empty without a connection
 		resp, err := call(api, ctx, req, grpc.Peer(&receiver))
@@ -30,5 +38,5 @@ func changeWithFailover[Request, Response any](
 	if mayBeDecided && shouldTryNextCoordinator(err) {
 		err = kverr.New(kverr.OutcomeUnknown, "the change may or may not have happened: "+kverr.As(err).Message)
 	}
-	return resp, err
+	return resp, mayBeDecided, err
 }

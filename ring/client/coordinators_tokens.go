@@ -13,7 +13,11 @@ func (c *Coordinators) PutToken(ctx context.Context, req *kringv1.PutTokenReques
 
 // RevokeToken removes a token.
 func (c *Coordinators) RevokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
-	return changeWithFailover(ctx, c, coordinatorAPI.RevokeToken, req)
+	resp, repeated, err := repeatChange(ctx, c, coordinatorAPI.RevokeToken, req)
+	if err == nil {
+		resp.Existed = resp.GetExisted() || repeated
+	}
+	return resp, err
 }
 
 // ListTokens returns all tokens without their secrets.

@@ -8,11 +8,15 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"path"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/peer"
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/codec"
@@ -31,8 +35,9 @@ type Client struct {
 	// OnWait receives the reason why no coordinator has answered yet, at most once in a call. It may be nil.
 	OnWait func(error)
 
-	addresses []string
-	conns     []*grpc.ClientConn
+	addresses  []string
+	conns      []*grpc.ClientConn
+	lostAnswer atomic.Bool
 }
 
 // Open returns a client for the coordinators at these gRPC addresses, "IP:PORT". It connects at the first call.
@@ -43,7 +48,7 @@ func Open(addresses []string, extra ...grpc.DialOption) (*Client, error) {
 	}
 	c := &Client{addresses: addresses}
 	options := append(codec.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	options = append(options, extra...)
+	options = append(append(options, grpc.WithChainUnaryInterceptor(c.observeChange)), extra...)
 	for _, a := range addresses {
 		_, _, err := net.SplitHostPort(a)
 		if err == nil {
@@ -57,6 +62,23 @@ func Open(addresses []string, extra ...grpc.DialOption) (*Client, error) {
 	}
 	return c, nil
 }
+
+// observeChange records whether a call that may change something has reached a coordinator, and got no clear answer.
+func (c *Client) observeChange(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn,
+	invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	var receiver peer.Peer
+	err := invoke(ctx, method, req, resp, conn, append(options, grpc.Peer(&receiver))...)
+	reads := strings.HasPrefix(path.Base(method), "List") || strings.HasPrefix(path.Base(method), "Get")
+	switch kverr.CodeOf(kverr.FromGRPC(err)) {
+	case kverr.Unavailable, kverr.Deadline, kverr.Canceled, kverr.OutcomeUnknown:
+		c.lostAnswer.CompareAndSwap(false, !reads && receiver.Addr != nil)
+	}
+	return err
+}
+
+// HasLostAnswer reports whether a coordinator may have made a change without confirming it.
+func (c *Client) HasLostAnswer() bool { return c.lostAnswer.Load() }
 
 // Close ends the connections.
 func (c *Client) Close() error {

@@ -81,7 +81,10 @@ func (f *Flags) Call(cmd *cobra.Command, do func(ctx context.Context, c *Client)
 		return exit.With(exit.Usage, err)
 	}
 	c.OnWait = func(err error) { waiting(f.explainError(err)) }
-	return cmp.Or(f.explainError(do(ctx, c)), c.Close())
+	if err = f.explainError(do(ctx, c)); err != nil && c.HasLostAnswer() {
+		err = exit.With(exit.OutcomeUnknown, fmt.Errorf("%w: %w", rest.ErrOutcomeUnknown, err))
+	}
+	return cmp.Or(err, c.Close())
 }
 
 // chooseAddresses returns the coordinators of the cluster that the user has named. A coordinator on this machine may

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/progress"
@@ -74,18 +75,21 @@ func (b *BackupClient) ReadLogs(ctx context.Context, req *kringv1.ReadLogsReques
 // UpdateNotes changes the coordinators' notes and returns them.
 func (b *BackupClient) UpdateNotes(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	resp := new(kringv1.BackupNotes)
-	return resp, b.post(ctx, api.BackupNotesPath, req, resp)
+	if proto.Size(req) == 0 { // it only reads
+		return resp, b.post(ctx, api.BackupNotesPath, req, resp)
+	}
+	return resp, b.change(ctx, api.BackupNotesPath, req, resp)
 }
 
 // RestoreKeys writes keys.
 func (b *BackupClient) RestoreKeys(ctx context.Context, req *kringv1.RestoreKeysRequest) (*kringv1.RestoreKeysResponse, error) {
 	resp := new(kringv1.RestoreKeysResponse)
-	return resp, b.post(ctx, api.RestoreKeysPath, req, resp)
+	return resp, b.change(ctx, api.RestoreKeysPath, req, resp)
 }
 
 // RaiseVersions makes partitions continue at higher versions.
 func (b *BackupClient) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) error {
-	return b.post(ctx, api.RestoreVersionsPath, req, new(kringv1.RaiseVersionsResponse))
+	return b.change(ctx, api.RestoreVersionsPath, req, new(kringv1.RaiseVersionsResponse))
 }
 
 // HasKeys reports whether a key of a user begins with prefix. The gateways' own keys do not count.
@@ -133,7 +137,7 @@ func (b *BackupClient) Tokens(ctx context.Context) (*kringv1.AccessList, error) 
 
 // PutToken stores a token with its hash.
 func (b *BackupClient) PutToken(ctx context.Context, token *kringv1.Token) error {
-	return b.post(ctx, api.RestoreTokenPath, &kringv1.PutTokenRequest{Token: token}, new(kringv1.PutTokenResponse))
+	return b.change(ctx, api.RestoreTokenPath, &kringv1.PutTokenRequest{Token: token}, new(kringv1.PutTokenResponse))
 }
 
 // AwaitTokens returns when all members use the newest list of tokens, or with an error after some seconds.
@@ -156,6 +160,23 @@ func (b *BackupClient) get(ctx context.Context, path string, out any) error {
 
 func (b *BackupClient) post(ctx context.Context, path string, req, resp proto.Message) error {
 	return postWith(ctx, b.retry, path, req, resp)
+}
+
+// change is post for a call that changes something. If it ends without a clear answer after the answer to an attempt
+// was lost, its error has the exit code for an unknown outcome.
+func (b *BackupClient) change(ctx context.Context, path string, req, resp proto.Message) error {
+	var lost atomic.Bool
+	err := postWith(ctx, func(ctx context.Context, do attempt) error {
+		return b.retry(ctx, func(ctx context.Context, c *Client) error {
+			err := do(ctx, c)
+			lost.CompareAndSwap(false, ExitCode(err) == exit.OutcomeUnknown)
+			return err
+		})
+	}, path, req, resp)
+	if p, ok := errors.AsType[*Problem](err); !lost.Load() || ok && !p.Retryable && p.Code != "" {
+		return err
+	}
+	return exit.With(exit.OutcomeUnknown, err)
 }
 
 // attempt is one try of a call, at one gateway.

@@ -11,7 +11,10 @@ import (
 // ChangeFence changes who may write, if the fence still has the request's number.
 func (b *BackupClient) ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
 	resp := new(kringv1.FenceState)
-	return resp, b.post(ctx, api.RestoreFencePath, req, resp)
+	if req.GetNext() == nil && req.GetTokens() == nil { // it only reads
+		return resp, b.post(ctx, api.RestoreFencePath, req, resp)
+	}
+	return resp, b.change(ctx, api.RestoreFencePath, req, resp)
 }
 
 // ReportStandby stores the progress of a standby, and returns the fence.
