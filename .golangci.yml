@@ -187,6 +187,7 @@ linters:
           allow:
             - github.com/kringdb/kring/proto
             - github.com/kringdb/kring/ring$
+            - github.com/kringdb/kring/ring/access$
             - github.com/kringdb/kring/ring/concern
             - github.com/kringdb/kring/coordinator/state$
             - github.com/kringdb/kring/coordinator/internal/plan$

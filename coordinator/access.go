@@ -96,6 +96,13 @@ func (c *Coordinator) putToken(ctx context.Context, req *kringv1.PutTokenRequest
 		return nil, err
 	}
 	req.Token.Copied = false
+	c.tokenChangeMu.Lock()
+	defer c.tokenChangeMu.Unlock()
+	if req.GetIfAbsent() {
+		if err := access.CheckNameIsFree(c.fsm.tokens().encoded, req.GetToken()); err != nil {
+			return nil, err
+		}
+	}
 	err := c.proposeTokenChange(ctx, req.GetToken().GetName(), req.GetToken())
 	return &kringv1.PutTokenResponse{Version: c.fsm.tokens().encoded.GetVersion()}, err
 }

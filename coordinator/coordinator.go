@@ -48,6 +48,7 @@ type Coordinator struct {
 	concerns          concernTracker
 	peers             peerTracker
 	rollbackDetector  history.RollbackDetector
+	tokenChangeMu     sync.Mutex // held from the check of a new token's name until the token is stored
 	voterChangeMu     sync.Mutex // serializes requests that change which coordinators there are
 
 	consensus   *consensus.Group       // set by Run before it serves anything

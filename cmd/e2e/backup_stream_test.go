@@ -127,7 +127,7 @@ func startStreamRun(t *testing.T, variant string, every time.Duration) *streamRu
 		require.NoError(t, os.MkdirAll(filepath.Join(dir, "s3", "bucket"), 0o700))
 		s.server, _ = serveProgram(t, server, "rclone", "serve", "s3", filepath.Join(dir, "s3"), "--addr", server, "--auth-key", "operator,secret")
 		s.env = append(s.env, "AWS_ENDPOINT_URL=http://"+server, "AWS_ACCESS_KEY_ID=operator", "AWS_SECRET_ACCESS_KEY=secret", "KRING_DECRYPT_WITH="+key)
-		s.token = strings.TrimSpace(s.ok(t, "token", "create", "backup", "--read", ""))
+		s.token = strings.TrimSpace(s.ok(t, "token", "create", "backup", "--read-all"))
 		s.target, s.flags = "s3://bucket/kring", append(s.flags, "--encrypt-to", strings.TrimSpace(s.ok(t, "backup", "keygen", key)))
 	}
 	s.ok(t, "rebalance", "limits", "--guard", "off")

@@ -117,9 +117,9 @@ func undoDelete(t *testing.T, o *operated, dir string) {
 // testBackupRights backs up and restores with the least rights. The cluster has the key shop/1.
 func testBackupRights(t *testing.T, root, shop *devRun) {
 	dir := t.TempDir()
-	reader := &operated{env: root.with(strings.TrimSpace(root.ok(t, "token", "create", "backup", "--read", ""))).env}
+	reader := &operated{env: root.with(strings.TrimSpace(root.ok(t, "token", "create", "backup", "--read-all"))).env}
 	writer := &operated{env: shop.env}
-	writer.fails(t, "--read ''", "backup", dir)
+	writer.fails(t, "--read-all", "backup", dir)
 	reader.ok(t, "backup", dir)
 	reader.fails(t, "--write", "restore", dir, "--merge")
 	writer.ok(t, "restore", dir, "--prefix", "shop/", "--to-prefix", "shop/old/")

@@ -143,7 +143,7 @@ func TestDevSettingsAndOrders(t *testing.T) {
 			admin := strings.TrimSpace(string(token))
 			d.env = append(d.env, "KRING_TOKEN="+admin, "KRING_CA="+filepath.Join(data, "identities", "ca.pem"))
 			require.Regexp(t, `partitions +16,`, d.ok(t, "status"))
-			reader := strings.TrimSpace(d.ok(t, "token", "create", "reader", "--read", ""))
+			reader := strings.TrimSpace(d.ok(t, "token", "create", "reader", "--read-all"))
 			status := func(method, path, token string, change func(*http.Request)) int {
 				r, err := http.NewRequestWithContext(t.Context(), method, d.addr+path, http.NoBody)
 				require.NoError(t, err)

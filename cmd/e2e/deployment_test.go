@@ -150,7 +150,7 @@ func TestDeploymentGuide(t *testing.T) {
 	}
 	require.Regexp(t, `MOMENT .*\n.* full .* complete`, last)
 	require.NotContains(t, onWorkstation("kring status"), "has an identity, but")
-	require.Contains(t, onWorkstation("kring token create shop --admin --coordinator 10.0.0.1:7100"),
+	require.Contains(t, onWorkstation("kring token create shop --replace --admin --coordinator 10.0.0.1:7100"),
 		"Replaced the token shop")
 	require.NotContains(t, onWorkstation("kring token create other --admin --coordinator 10.0.0.1:7100"), "Replaced")
 	require.Contains(t, onWorkstation("KRING_CA= kring status || true"), "KRING_CA")

@@ -38,7 +38,7 @@ func TestWhoIsDoingThis(t *testing.T) {
 	d, token := startSecure(t, "--processes", "--nodes", "2", "--gateways", "2", "--redis", port, "--redis-flush", "--audit-writes", "users/*")
 	a := &applications{root: d.with(token)}
 	create := func(name string) string {
-		return strings.TrimSpace(a.root.ok(t, "token", "create", name, "--write", ""))
+		return strings.TrimSpace(a.root.ok(t, "token", "create", name, "--write-all"))
 	}
 	a.web, a.worker = d.with(create("web")), redis.NewClient(&redis.Options{Addr: port, Password: create("worker")})
 	defer a.worker.Close()

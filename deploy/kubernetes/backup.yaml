@@ -2,11 +2,11 @@
 # An hourly backup to S3; see docs/backup.md. Every key of the first secret becomes a variable, such as AWS_ENDPOINT_URL.
 # The image has no authorities, so the config map has those of the S3 server too.
 #   kubectl create secret generic kring-backup --from-literal=KRING_BACKUP_TARGET=s3://BUCKET/PREFIX \
-#     --from-literal=KRING_TOKEN="$(kring token create backup --read '')" \
+#     --from-literal=KRING_TOKEN="$(kring token create backup --read-all)" \
 #     --from-literal=AWS_ACCESS_KEY_ID=... --from-literal=AWS_SECRET_ACCESS_KEY=...
 #   kubectl create configmap kring-backup --from-file=ca.pem=prod/ca.pem --from-file=s3.pem=/etc/ssl/certs/ca-certificates.crt
 #   kubectl apply -f deploy/kubernetes/backup.yaml
-# To encrypt, add KRING_ENCRYPT_TO=age1... to the secret. With --admin instead of --read '', backups also have the tokens.
+# To encrypt, add KRING_ENCRYPT_TO=age1... to the secret. With --admin instead of --read-all, backups also have the tokens.
 # In a trusted network, write http://kring below, and leave out KRING_CA, ca.pem and the token.
 apiVersion: batch/v1
 kind: CronJob

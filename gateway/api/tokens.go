@@ -10,6 +10,8 @@ type TokenRequest struct {
 	Admin             bool       `json:"admin,omitempty"`
 	Read              []string   `json:"read,omitempty"`  // prefixes of keys
 	Write             []string   `json:"write,omitempty"` // prefixes of keys; writing includes reading
+	ReadAll           bool       `json:"read_all,omitempty"`
+	WriteAll          bool       `json:"write_all,omitempty"`
 	Expires           *time.Time `json:"expires,omitempty"`
 	RequestsPerSecond uint32     `json:"requests_per_second,omitempty"` // the limit at each gateway and node; 0: no limit
 }

@@ -351,6 +351,40 @@ func CheckName(name string) error {
 	return nil
 }
 
+// CheckNameIsFree returns an error if storing t would invalidate the secret of a token in list.
+func CheckNameIsFree(list *kringv1.AccessList, t *kringv1.Token) error {
+	for _, old := range list.GetTokens() {
+		if old.GetName() == t.GetName() && !bytes.Equal(old.GetHash(), t.GetHash()) {
+			return kverr.Newf(kverr.Conflict, "the token %s exists, and may be in use: choose another name, "+
+				"or invalidate its secret with --replace (over REST, replace=true)", t.GetName())
+		}
+	}
+	return nil
+}
+
+// Prefixes returns the prefixes of a right, which is "read" or "write". It refuses an empty prefix, which would stand
+// for all keys, because that usually comes from a variable that is not set.
+func Prefixes(right string, given []string, all bool) (prefixes [][]byte, err error) {
+	if all {
+		prefixes = [][]byte{{}}
+	}
+	for _, p := range given {
+		if p == "" {
+			return nil, kverr.Newf(kverr.BadRequest, "a prefix to %s is empty: give the beginning of the keys, "+
+				"or allow all keys with --%[1]s-all (over REST, %[1]s_all)", right)
+		}
+		prefixes = append(prefixes, []byte(p))
+	}
+	return prefixes, nil
+}
+
+// IsIneffective reports whether a list has tokens, although requests without one may do everything.
+func IsIneffective(list *kringv1.AccessList) bool {
+	return len(list.GetTokens()) > 1 && slices.ContainsFunc(list.GetTokens(), func(t *kringv1.Token) bool {
+		return t.GetName() == Anonymous && t.GetAdmin()
+	})
+}
+
 // Check returns an error unless a token can be stored.
 func Check(t *kringv1.Token) error {
 	bad := func(format string, args ...any) error { return kverr.Newf(kverr.BadRequest, format, args...) }

@@ -96,6 +96,9 @@ const LossHeld Kind = "loss_held"
 // PlainConnections is a warning: a member has an identity, but also accepts members without one.
 const PlainConnections Kind = "plain_connections"
 
+// OpenAccess is a warning: the cluster has tokens, but requests without one may do everything.
+const OpenAccess Kind = "open_access"
+
 // StandbyBehind makes a standby degraded: it could not take over with the source's recent keys.
 const StandbyBehind Kind = "standby_behind"
 
@@ -107,7 +110,7 @@ var (
 		StandbyBehind, Restoring}
 	warningKinds = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
 		HotPartition, LargePartition, FewPartitions, BalancePaused, MovesOutrun, ReadOnly, SettingsUnsure, DiskBound,
-		LossHeld, MovesHeld, PlainConnections, Capacity}
+		LossHeld, MovesHeld, PlainConnections, Capacity, OpenAccess}
 )
 
 // Kinds returns all kinds of this release.

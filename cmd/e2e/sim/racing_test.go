@@ -215,7 +215,7 @@ func (r *racingClients) wrongCount() error {
 
 // useRevokedToken asks most often while a gateway starts, and may not know the tokens yet.
 func (r *racingClients) useRevokedToken() {
-	created := r.insist(words("token create revoked --read %s", ledgerPrefix)).output
+	created := r.insist(words("token create revoked --replace --read %s", ledgerPrefix)).output
 	_, secret, _ := strings.Cut(created, "kring_")
 	options := rest.Options{Token: strings.Fields("kring_" + secret)[0]}
 	r.insist(words("token revoke revoked"))

@@ -116,7 +116,7 @@ func TestSetBackCoordinatorOffersNoWrites(t *testing.T) {
 func TestSetBackCoordinatorRevivesNoToken(t *testing.T) {
 	play(t, 1, func(c *cluster) {
 		c.insist(words("token create anonymous --admin"))
-		c.insist(words("token create leaver --admin"))
+		c.insist(words("token create leaver --replace --admin"))
 		setBack := snapshot(c.server("c1"))
 		c.insist(words("token revoke leaver"))
 		setBack()

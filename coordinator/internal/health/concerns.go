@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/concern"
 )
 
@@ -56,6 +57,10 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	l.addUnnamedMachines(in)
 	l.addHeavyPartitions(in)
 	l.addBalancePaused(in)
+	if access.IsIneffective(in.State.Access) {
+		l.add("", concern.New(concern.OpenAccess, "give all clients tokens, and run 'kring token revoke anonymous'",
+			"the cluster has tokens, but requests without one may do everything"))
+	}
 	l.addHeldMoves(in)
 	l.addTooFewPartitions(in.State.Table)
 	l.addStoppedBackups(in)

@@ -32,7 +32,7 @@ within 60 same
 healthy
 
 step "back up to S3 with the CronJob, and undo a delete"
-serve_s3 kring-backup --from-literal=KRING_BACKUP_TARGET=s3://backups/kring --from-literal=KRING_TOKEN="$(kring token create backup --read '')"
+serve_s3 kring-backup --from-literal=KRING_BACKUP_TARGET=s3://backups/kring --from-literal=KRING_TOKEN="$(kring token create backup --read-all)"
 quiet kubectl create configmap kring-backup --from-file=ca.pem="$KRING_CA" --from-file=s3.pem=/etc/ssl/certs/ca-certificates.crt
 quiet kubectl apply -f deploy/kubernetes/backup.yaml -f deploy/kubernetes/rebuild.yaml
 undo_delete kring-backup

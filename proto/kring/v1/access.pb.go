@@ -202,6 +202,7 @@ func (x *AccessList) GetSourceUnixMillis() int64 {
 type PutTokenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         *Token                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	IfAbsent      bool                   `protobuf:"varint,2,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"` // CONFLICT if the name has a token with another secret
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +242,13 @@ func (x *PutTokenRequest) GetToken() *Token {
 		return x.Token
 	}
 	return nil
+}
+
+func (x *PutTokenRequest) GetIfAbsent() bool {
+	if x != nil {
+		return x.IfAbsent
+	}
+	return false
 }
 
 type PutTokenResponse struct {
@@ -491,9 +499,10 @@ const file_kring_v1_access_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12'\n" +
 	"\x06tokens\x18\x02 \x03(\v2\x0f.kring.v1.TokenR\x06tokens\x12)\n" +
 	"\arevoked\x18\x03 \x03(\v2\x0f.kring.v1.TokenR\arevoked\x12,\n" +
-	"\x12source_unix_millis\x18\x04 \x01(\x03R\x10sourceUnixMillis\"8\n" +
+	"\x12source_unix_millis\x18\x04 \x01(\x03R\x10sourceUnixMillis\"U\n" +
 	"\x0fPutTokenRequest\x12%\n" +
-	"\x05token\x18\x01 \x01(\v2\x0f.kring.v1.TokenR\x05token\",\n" +
+	"\x05token\x18\x01 \x01(\v2\x0f.kring.v1.TokenR\x05token\x12\x1b\n" +
+	"\tif_absent\x18\x02 \x01(\bR\bifAbsent\",\n" +
 	"\x10PutTokenResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\"(\n" +
 	"\x12RevokeTokenRequest\x12\x12\n" +

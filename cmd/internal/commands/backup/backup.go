@@ -33,7 +33,7 @@ With --continuous, the command keeps running, and also saves the changes of ever
 restores any of these seconds. --keep and --keep-within say how far back. After SIGTERM or Ctrl-C, it saves the last
 writes. If it cannot, its exit code is not 0.
 
-A token needs --read ''. With an administrator's token, the backup also has the cluster's tokens. S3 credentials come
+A token needs --read-all. With an administrator's token, the backup also has the cluster's tokens. S3 credentials come
 from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws and AWS_PROFILE. The limits of 'kring rebalance' apply:
 with --guard-p99, the backup slows down when client latency rises.
 

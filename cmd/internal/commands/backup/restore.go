@@ -147,11 +147,11 @@ func (f *keysRestoreFlags) parseOptions(cmd *cobra.Command) (o readback.RestoreO
 		return o, exit.Usagef("--versions %q: give auto, raise or keep", o.Versions)
 	case f.abandon && o.DryRun:
 		return o, exit.Usagef("--abandon has no dry run: 'kring status' lists the unfinished restores")
-	case o.Overwrite && given("prefix") && f.prefix == "":
-		return o, exit.Usagef("--prefix is empty, so --overwrite would replace every key: give a prefix, or omit --prefix to mean all keys")
+	case given("prefix") && f.prefix == "":
+		return o, exit.Usagef("--prefix is empty: give a prefix, or omit --prefix to mean all keys")
 	case o.Overwrite && emptyToPrefix && f.prefix == "":
 		return o, exit.Usagef("--to-prefix is empty, so --overwrite would replace the live keys: give a prefix, or omit --to-prefix")
-	case o.Overwrite && given("at") && f.at == "":
+	case given("at") && f.at == "":
 		return o, exit.Usagef("--at is empty: give a time, or omit --at to mean the newest backup")
 	case o.FailOnGap && f.at == "":
 		return o, exit.Usagef("--fail-on-gap needs --at: for the present, give --at 0s")

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
@@ -44,18 +46,20 @@ func newToken() *cobra.Command {
 
 func newTokenCreate() *cobra.Command {
 	var (
-		flags       coordinators.Flags
-		read, write []string
-		admin       bool
-		expires     string
-		rate        uint32
+		flags             coordinators.Flags
+		read, write       []string
+		admin, replace    bool
+		readAll, writeAll bool
+		expires           string
+		rate              uint32
 	)
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a token, and print it once",
-		Long: "Create a token and print it. The cluster stores only a hash, so it cannot be shown again. A token with the same name is\n" +
-			"replaced. The rights of requests without a token are those of the name 'anonymous'.",
-		Example: "  kring token create shop --write shop/ --read prices/ --expires 90d\n  kring token create backup --read ''",
-		Args:    cli.RangeArgs(1, 1, "the NAME of the token"),
+		Long: "Create a token and print it. The cluster stores only a hash, so it cannot be shown again.\n" +
+			"The rights of requests without a token are those of the name 'anonymous'.",
+		Example: "  kring token create shop --write shop/ --read prices/ --expires 90d\n" +
+			"  kring token create backup --read-all",
+		Args: cli.RangeArgs(1, 1, "the NAME of the token"),
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
 			err := cmd.Root().PersistentPreRunE(cmd, args) // the settings may have the prefixes
 			warnIfGlobs(cmd.ErrOrStderr(), "read", read)
@@ -64,13 +68,13 @@ func newTokenCreate() *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t := &kringv1.Token{Name: args[0], Admin: admin, RequestsPerSecond: rate, CreatedUnixMillis: time.Now().UnixMilli()}
-			for _, p := range read {
-				t.Read = append(t.Read, []byte(p))
+			var readErr, writeErr error
+			t.Read, readErr = access.Prefixes("read", read, readAll)
+			t.Write, writeErr = access.Prefixes("write", write, writeAll)
+			if err := cmp.Or(readErr, writeErr); err != nil {
+				return exit.With(exit.Usage, err)
 			}
-			for _, p := range write {
-				t.Write = append(t.Write, []byte(p))
-			}
-			if expires != "" {
+			if cmd.Flags().Changed("expires") {
 				d, err := parse.Duration(expires)
 				if err != nil || d <= 0 {
 					return exit.Usagef("--expires %q is no duration such as 90d", expires)
@@ -88,7 +92,7 @@ func newTokenCreate() *cobra.Command {
 				return exit.With(exit.Usage, err)
 			}
 			return flags.Call(cmd, func(ctx context.Context, c *coordinators.Client) error {
-				if err := putToken(ctx, cmd.ErrOrStderr(), c, t); err != nil {
+				if err := putToken(ctx, cmd.ErrOrStderr(), c, t, replace); err != nil {
 					return err
 				}
 				if secret != "" {
@@ -100,29 +104,38 @@ func newTokenCreate() *cobra.Command {
 	}
 	flags.Register(cmd)
 	f := cmd.Flags()
-	f.StringArrayVar(&read, "read", nil, "prefix of keys that the token may read; may be repeated; '' for all")
+	f.StringArrayVar(&read, "read", nil, "prefix of keys that the token may read; may be repeated")
 	f.StringArrayVar(&write, "write", nil, "prefix of keys that the token may read and write; may be repeated")
+	f.BoolVar(&readAll, "read-all", false, "the token may read all keys")
+	f.BoolVar(&writeAll, "write-all", false, "the token may read and write all keys")
+	f.BoolVar(&replace, "replace", false, "replace a token of this name, whose secret then stops working")
+	config.CommandLineOnly(f.Lookup("replace"))
 	f.BoolVar(&admin, "admin", false, "the token may do everything")
-	f.StringVar(&expires, "expires", "", "time until the token expires, such as 90d; empty: never")
+	f.StringVar(&expires, "expires", "", "time until the token expires, such as 90d; by default, it never does")
 	f.Uint32Var(&rate, "rate", 0, "requests a second, at each gateway and node; 0: no limit")
 	return cmd
 }
 
-// putToken stores a token, and says so if that replaces another one.
-func putToken(ctx context.Context, stderr io.Writer, c *coordinators.Client, t *kringv1.Token) error {
+// putToken stores a token. It says so if that replaces another one, or protects nothing.
+func putToken(ctx context.Context, stderr io.Writer, c *coordinators.Client, t *kringv1.Token, replace bool) error {
 	before, err := coordinators.CallAccess(ctx, c, &kringv1.ListTokensRequest{}, kringv1.AccessServiceClient.ListTokens)
 	if err != nil {
 		return err
 	}
-	_, err = coordinators.CallAccess(ctx, c, &kringv1.PutTokenRequest{Token: t}, kringv1.AccessServiceClient.PutToken)
-	hasSameName := func(old *kringv1.Token) bool { return old.GetName() == t.GetName() }
-	if err != nil || !slices.ContainsFunc(before.GetList().GetTokens(), hasSameName) {
+	taken := access.CheckNameIsFree(before.GetList(), t)
+	if taken != nil && !replace {
+		return taken
+	}
+	req := &kringv1.PutTokenRequest{Token: t, IfAbsent: !replace}
+	if _, err = coordinators.CallAccess(ctx, c, req, kringv1.AccessServiceClient.PutToken); err != nil {
 		return err
 	}
-	if t.GetName() == access.Anonymous {
-		fmt.Fprintln(stderr, "Replaced the rights of requests without a token.")
-	} else {
+	if taken != nil {
 		fmt.Fprintf(stderr, "Replaced the token %s. Requests with its old secret now get 401.\n", t.GetName())
+	}
+	after := &kringv1.AccessList{Tokens: append(before.GetList().GetTokens(), t)}
+	if t.GetName() != access.Anonymous && (before.GetList() == nil || access.IsIneffective(after)) {
+		fmt.Fprintln(stderr, "Requests without a token may still do everything, until 'kring token revoke anonymous'.")
 	}
 	return nil
 }
@@ -207,7 +220,7 @@ func newTokenRevoke() *cobra.Command {
 		switch {
 		case err != nil:
 			return err
-		case !resp.GetExisted():
+		case !resp.GetExisted() && !c.HasLostAnswer():
 			return exit.With(exit.NotFound, fmt.Errorf("there is no token %s", args[0]))
 		}
 		if err := awaitTokenPropagation(ctx, cmd.ErrOrStderr(), c); err != nil {

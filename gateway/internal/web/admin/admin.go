@@ -91,7 +91,7 @@ func New(c *core.Core, config Config, routes exchange.Routes) *Admin {
 	routes.Add(api.SidelinedPath, a.controlHandler(a.switchSidelining, "automatic"), put)
 	routes.Add(api.SidelinedPath+"/{node}", a.controlHandler(a.changeSideline), put, remove)
 	routes.Get(api.TokensPath, a.controlHandler(a.listTokens))
-	routes.Add(api.TokensPath+"/{name}", a.controlHandler(a.putToken), put)
+	routes.Add(api.TokensPath+"/{name}", a.controlHandler(a.putToken, "replace"), put)
 	routes.Add(api.TokensPath+"/{name}", a.controlHandler(a.deleteToken), remove)
 
 	a.backupRoutes(routes)

@@ -67,7 +67,7 @@ func HandlerAuthorizes(path string) bool {
 // authorizeBackup requires the right to read every key.
 func authorizeBackup[Request any](h *access.Holder, _ Request) error {
 	if h.List(nil, nil, nil) != nil {
-		return kverr.Newf(kverr.Forbidden, "the token %s may not read all keys: create one with --read ''", h.Name())
+		return kverr.Newf(kverr.Forbidden, "the token %s may not read all keys: create one with --read-all", h.Name())
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -60,9 +61,10 @@ func tokenName(r *http.Request) (string, error) {
 }
 
 // putToken creates a token and returns its secret, which is stored nowhere.
-func (a *Admin) putToken(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
-	name, err := tokenName(x.Request)
-	if err != nil {
+func (a *Admin) putToken(ctx context.Context, x *exchange.Exchange, q exchange.Query) error {
+	name, nameErr := tokenName(x.Request)
+	replace, err := q.Bool("replace")
+	if err := cmp.Or(nameErr, err); err != nil {
 		return err
 	}
 	var body api.TokenRequest
@@ -72,14 +74,14 @@ func (a *Admin) putToken(ctx context.Context, x *exchange.Exchange, _ exchange.Q
 	t := &kringv1.Token{
 		Name: name, Admin: body.Admin, RequestsPerSecond: body.RequestsPerSecond, CreatedUnixMillis: time.Now().UnixMilli(),
 	}
-	for _, p := range body.Read {
-		t.Read = append(t.Read, []byte(p))
+	if t.Read, err = access.Prefixes("read", body.Read, body.ReadAll); err != nil {
+		return err
 	}
-	for _, p := range body.Write {
-		t.Write = append(t.Write, []byte(p))
+	if t.Write, err = access.Prefixes("write", body.Write, body.WriteAll); err != nil {
+		return err
 	}
 	if body.Expires != nil {
-		t.ExpiresUnixMillis = body.Expires.UnixMilli()
+		t.ExpiresUnixMillis = max(body.Expires.UnixMilli(), 1) // 0 would mean never
 	}
 	secret := ""
 	if t.GetName() != access.Anonymous {
@@ -87,7 +89,7 @@ func (a *Admin) putToken(ctx context.Context, x *exchange.Exchange, _ exchange.Q
 			return err
 		}
 	}
-	if _, err := a.config.Control.PutToken(ctx, &kringv1.PutTokenRequest{Token: t}); err != nil {
+	if _, err := a.config.Control.PutToken(ctx, &kringv1.PutTokenRequest{Token: t, IfAbsent: !replace}); err != nil {
 		return err
 	}
 	a.awaitTokenPropagation(ctx)

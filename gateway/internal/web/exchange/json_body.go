@@ -46,8 +46,22 @@ func DecodeJSON(body []byte, into any, example string) error {
 	if err := UnmarshalBody(text, into); err != nil {
 		return kverr.New(kverr.BadRequest, ExplainJSON(err, text, into, example))
 	}
+	return checkElements(text)
+}
+
+// checkElements refuses null in a list of valid JSON. It would become an empty element, which may stand for everything.
+func checkElements(text []byte) error {
+	decoder := jsontext.NewDecoder(bytes.NewReader(text), requestOptions)
+	for token, err := decoder.ReadToken(); err == nil; token, err = decoder.ReadToken() {
+		parent, _ := decoder.StackIndex(decoder.StackDepth())
+		if token.Kind() == jsontext.KindNull && parent == jsontext.KindBeginArray {
+			return kverr.Newf(kverr.BadRequest, "%s is null: leave it out", fieldName(decoder.StackPointer()))
+		}
+	}
 	return nil
 }
+
+func fieldName(p jsontext.Pointer) string { return strings.ReplaceAll(string(p[1:]), "/", ".") }
 
 // ExplainJSON says what to change in the body, without the terms of package json.
 func ExplainJSON(err error, text []byte, into any, example string) string {
@@ -67,7 +81,7 @@ func ExplainJSON(err error, text []byte, into any, example string) string {
 	case wrong.JSONPointer == "":
 		return fmt.Sprintf("the body is %s: send a JSON object such as %s", describeValue(wrong), example)
 	}
-	field := strings.ReplaceAll(string(wrong.JSONPointer[1:]), "/", ".")
+	field := fieldName(wrong.JSONPointer)
 	why := fmt.Sprintf("%s must be %s, and is %s", field, describeType(wrong.GoType), describeValue(wrong))
 	zero := reflect.Zero(wrong.GoType)
 	if wrong.JSONKind == jsontext.KindString && (zero.Kind() == reflect.Bool || zero.CanInt() || zero.CanUint()) {
