@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/role/restoring"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -139,6 +140,21 @@ func TestPages(t *testing.T) {
 	resp, err := b.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: id, Records: records[:2]})
 	require.NoError(t, err)
 	require.Equal(t, []uint32{0, 1}, resp.Postponed)
+}
+
+func TestARestoreIsNoLoadOfClients(t *testing.T) {
+	ctx, c, cl, b := backupCluster(t, 1, 1)
+	load := c.members[0].node.partitionLoad.Load
+	req := &kringv1.RestoreKeysRequest{ClusterId: cl.Table().Settings.ClusterID, Overwrite: true}
+	for i := range 12 {
+		req.Records = append(req.Records, &kringv1.BackupRecord{Key: fmt.Append(nil, i)})
+	}
+	_, err := b.RestoreKeys(restoring.WithPass(ctx, 0), req)
+	require.NoError(t, err)
+	_, err = cl.Get(ctx, req.Records[0].Key)
+	require.NoError(t, err)
+	await.Until(t, "the read counts", func() bool { return load() > 0 })
+	require.Less(t, load(), uint64(len(req.Records)))
 }
 
 // TestRestoreAttributesOfOlderReleases: those stored control characters, which clients now refuse. The restore must not

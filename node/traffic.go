@@ -104,7 +104,9 @@ func (s *session) recordTraffic(r *request) {
 	if r.response.NearRefusal != 0 || repeats {
 		return // the next request counts for both
 	}
-	n.partitionLoad.CountRequest(req, bytes)
+	if !req.Restore { // a restore makes way for clients, and must not take itself for one
+		n.partitionLoad.CountRequest(req, bytes)
+	}
 	n.pacer.RecordRequest()
 	if s.fromGateway {
 		return
