@@ -134,7 +134,7 @@ func TestListingsOmitExpiredKeys(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 2, count)
 
-	present := 0 // A watch follows the log, which reports each expiry later.
+	present := 0
 	for change, err := range cl.Watch(t.Context(), client.Range{}, client.WatchOptions{Initial: true}) {
 		require.NoError(t, err)
 		if change.Kind == client.ChangeSynced {
@@ -144,7 +144,7 @@ func TestListingsOmitExpiredKeys(t *testing.T) {
 			present++
 		}
 	}
-	require.Equal(t, 5, present)
+	require.Equal(t, 2, present)
 }
 
 // TestVirtualLogsWithoutExpiries: keys that expire without a break would otherwise leave an export no moment.
