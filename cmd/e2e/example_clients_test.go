@@ -113,7 +113,7 @@ assert call("GET", "/v1/kv/shop/held?wait=10ms", None, {"If-None-Match": held.et
 assert b'"version"' in call("POST", "/v1/batch?atomic=true", b'{"op":"get","key":"shop/held"}').body
 from client import watch
 assert next(e for e in watch("shop/held", skip_renewals="true") if "key" in e)["key"] == "shop/held"`},
-		{"node --input-type=module -e", "js", `
+		{"node --input-type=module -e", "mjs", `
 import assert from "node:assert";
 import { watch } from "./client.mts";
 const held = await call("PUT", "/v1/kv/shop/held?ttl=1m", "");

@@ -38,6 +38,18 @@ var knownDifferences = []difference{
 		change: `(\.capacity\.(gateway|\w+\.(shared_with|waiting))|\.gateways\[\d+\]\.utilization)\b[^:]*: absent → `,
 	},
 	{
+		section: unreleased, words: "Pages of other origins could run values", reason: "only browsers read the header",
+		change: `header\.Cross-Origin-Resource-Policy: absent → same-origin`,
+	},
+	{
+		section: unreleased, words: "or `replace=true` over", reason: "the release refused the new parameter",
+		request: `^PUT /v1/tokens/`, was: `^answer: 400 [^\n]*unknown query parameter \\"replace\\"`,
+	},
+	{
+		section: unreleased, words: "or `replace=true` over", reason: "the release invalidated a secret in use",
+		request: `^PUT /v1/tokens/`, now: `409 [^\n]*exists, and may be in use`,
+	},
+	{
 		section: "0.14.0", words: "a 304 has `Kring-TTL`", reason: "a cache kept the TTL of its first answer",
 		now: `^answer: 304`, change: `header\.Kring-Ttl: absent → `,
 	},

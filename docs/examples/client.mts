@@ -83,7 +83,8 @@ export async function* watch(prefix: string, options: Fields = {}): AsyncGenerat
     try {
       const response = await send(gateway, `/v1/watch?${query}`, { Accept: "application/x-ndjson" }, { signal: connection.signal });
       const input = Readable.from(response.body!).on("error", () => {}); // the loop below throws the error
-      for await (const line of createInterface({ input })) {
+      const lines = createInterface({ input }).on("error", () => {}); // a caller that leaves the loop aborts the input
+      for await (const line of lines) {
         silence.refresh();
         if (!line.trim()) continue;
         const event: WatchEvent & Problem = JSON.parse(line);
