@@ -22,14 +22,14 @@ export class KringError extends Error {
   code?: string; // such as "not_found"
   retryable: boolean;
   retryAfter: number;
-  problem: Problem;
+  keys?: Fields[]; // after a 412: the present versions
 
   constructor(problem: Problem, retryAfter = 0) {
     super(problem.detail ?? problem.error);
     this.code = problem.code;
     this.retryable = problem.retryable ?? false;
     this.retryAfter = retryAfter;
-    this.problem = problem;
+    this.keys = problem.keys;
   }
 }
 

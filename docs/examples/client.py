@@ -45,7 +45,7 @@ class KringError(Exception):
         self.code: str = problem.get("code", "")  # such as "not_found"
         self.retryable: bool = problem["retryable"]
         self.retry_after = retry_after
-        self.problem = problem
+        self.keys: list[dict[str, Any]] = problem.get("keys", [])  # after a 412: the present versions
 
 
 class Answer(NamedTuple):
