@@ -9,6 +9,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -71,6 +72,7 @@ func lossyCoordinator(t *testing.T) string {
 func TestALostAnswerIsAnUnknownOutcome(t *testing.T) {
 	slowtest.Mark(t)
 	gateway, coordinator := "--addr="+lossyGateway(t, startCluster(t, 3, 16)), "--coordinator="+lossyCoordinator(t)
+	var running sync.WaitGroup
 	for route, commands := range map[string][]string{
 		gateway: {
 			"put k v", "del k", "del --prefix k", "incr k", "touch k --ttl 1h", "txn put a 1 put b 2",
@@ -85,13 +87,13 @@ func TestALostAnswerIsAnUnknownOutcome(t *testing.T) {
 		},
 	} {
 		for _, command := range commands {
-			t.Run(command, func(t *testing.T) {
-				t.Parallel()
-				code, _, errs := kring(append(strings.Fields(command), route, "--timeout=3s")...)
-				require.Equal(t, exit.OutcomeUnknown, code, errs)
+			running.Go(func() { // most retry until their timeout, so all run at once
+				code, _, errs := kring(append(strings.Fields(command), route, "--timeout=15s")...)
+				assert.Equal(t, exit.OutcomeUnknown, code, "%s: %s", command, errs)
 			})
 		}
 	}
+	running.Wait()
 	code, _, errs := kring("token", "revoke", "twice", coordinator)
 	require.Equal(t, exit.OK, code, errs)
 }
