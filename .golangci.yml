@@ -110,12 +110,13 @@ linters:
             - github.com/kringdb/kring/node/internal/entry$
             - github.com/kringdb/kring/node/internal/txn$
             - github.com/kringdb/kring/node/internal/replayed$
+            - github.com/kringdb/kring/internal/counter$
             - github.com/kringdb/kring/internal/flow/trickle$
             - github.com/kringdb/kring/internal/knob$
             - github.com/kringdb/kring/internal/spare$
             - github.com/kringdb/kring/internal/wording$
           deny:
-            - {pkg: github.com/kringdb/kring, desc: "the protocol knows only ring, node/internal/entry, node/internal/txn, node/internal/replayed, internal/flow/trickle and internal/spare"}
+            - {pkg: github.com/kringdb/kring, desc: "the protocol knows only ring, node/internal/entry, node/internal/txn, node/internal/replayed, internal/counter, internal/flow/trickle and internal/spare"}
             - {pkg: google.golang.org, desc: the protocol is pure}
             - {pkg: github.com/cockroachdb, desc: the protocol is pure}
             - {pkg: log/slog, desc: the protocol does not log}

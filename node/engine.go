@@ -118,7 +118,9 @@ func (d diskReader) Kept(p ring.PartitionID, idempotencyKey []byte) (replica.Kep
 		return replica.Kept{}, false, errNotInMemory
 	}
 	a, ok, err := d.store.Answer(p, idempotencyKey)
-	return replica.Kept{Version: a.Version, Millis: a.Millis, Existed: a.Existed, Number: a.Number, Hash: a.Hash}, ok, err
+	return replica.Kept{
+		Version: a.Version, Millis: a.Millis, Existed: a.Existed, Number: a.Number, Hash: a.Hash, Answer: a.Value,
+	}, ok, err
 }
 
 func (d diskReader) Pending(p ring.PartitionID) ([]*entry.Entry, error) { return d.store.Pending(p) }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/clusterlevel"
 	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/replica"
@@ -80,6 +81,9 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 	}
 	if partitions == 0 && req.Op == kringv1.Op_OP_TRANSACT {
 		return wire.ErrNoMap // validate could not split the keys by partition
+	}
+	if t := n.table.Load(); len(answerOf(req)) > 0 && (t == nil || t.Settings.Level < clusterlevel.WriteOptions) {
+		return kverr.Newf(kverr.UpgradeFirst, "stored answers need cluster level %d", clusterlevel.WriteOptions)
 	}
 	if req.Op == kringv1.Op_OP_TOUCH {
 		r.mutation.entry.Renewal = true
@@ -184,10 +188,8 @@ func (r *request) validateMutation(req *kringv1.Request) *kverr.Error {
 	switch {
 	case len(req.RequestId) != len(entry.RequestID{}):
 		return kverr.New(kverr.BadRequest, "a mutation carries a request id of 16 bytes")
-	case req.Op == kringv1.Op_OP_INCREMENT && (len(req.Value) != 0 || req.Attributes != nil):
-		return kverr.New(kverr.BadRequest, "an increment carries no value or attributes")
-	case req.Op == kringv1.Op_OP_TOUCH && (len(req.Value) != 0 || req.Attributes != nil):
-		return kverr.New(kverr.BadRequest, "a touch carries no value or attributes")
+	case (req.Op == kringv1.Op_OP_INCREMENT || req.Op == kringv1.Op_OP_TOUCH) && hasMoreThanExpiry(req):
+		return kverr.New(kverr.BadRequest, "an increment or a touch carries no value, and no attribute but an expiry")
 	case req.Op == kringv1.Op_OP_DELETE && req.TtlMillis != 0:
 		return kverr.New(kverr.BadRequest, "a delete carries no time to live")
 	case len(req.IdempotencyKey) == 0 && len(req.IdempotencyHash) != 0:
@@ -198,7 +200,9 @@ func (r *request) validateMutation(req *kringv1.Request) *kverr.Error {
 	if req.Op == kringv1.Op_OP_DELETE {
 		e.Op = entry.OpDelete
 	} else {
-		e.Value = req.Value
+		if req.Op == kringv1.Op_OP_PUT {
+			e.Value = req.Value
+		}
 		e.Attributes = wire.ToAttributes(req.Attributes)
 		if req.TtlMillis != 0 {
 			e.Attributes.ExpiresMillis = req.TtlMillis // the protocol replaces the duration with a time
@@ -211,9 +215,25 @@ func (r *request) validateMutation(req *kringv1.Request) *kverr.Error {
 	return nil
 }
 
+// hasMoreThanExpiry reports whether a request has a value to store, or an attribute besides its expiry.
+func hasMoreThanExpiry(req *kringv1.Request) bool {
+	a := req.Attributes
+	hasValue := len(req.Value) > len(answerOf(req))
+	return hasValue || len(a.GetContentType())+len(a.GetContentEncoding())+len(a.GetMetadata()) > 0
+}
+
+// answerOf returns the bytes that the sender wants back if it repeats the request; see entry.Idempotency.
+func answerOf(req *kringv1.Request) []byte {
+	if len(req.IdempotencyKey) == 0 || req.Op == kringv1.Op_OP_PUT {
+		return nil
+	}
+	return req.Value
+}
+
 func (r *request) setIdempotency(req *kringv1.Request) {
 	if len(req.IdempotencyKey) != 0 {
 		r.mutation.idempotency = entry.Idempotency{Key: req.IdempotencyKey, Hash: req.IdempotencyHash}
+		r.mutation.idempotency.Answer = answerOf(req)
 		r.mutation.entry.Idempotency = &r.mutation.idempotency
 	}
 }

@@ -28,6 +28,9 @@ func fillResponse(resp *kringv1.Response, a *replica.Answer) {
 	resp.Committed = a.Committed
 	if a.Verdict == replica.OK {
 		resp.Number, resp.Replayed, resp.TtlMillis = a.Number, a.Replayed, a.TTLMillis
+		if a.Replayed {
+			resp.Value = a.Kept
+		}
 		if resp.Version == 0 && resp.Code == 0 {
 			resp.Version, resp.Existed = a.Version, a.Existed
 		}

@@ -39,6 +39,8 @@ type BatchLine struct {
 	Expires         *time.Time        `json:"expires,omitempty"`     // an alternative to TTL
 
 	By *int64 `json:"by,omitempty"` // the delta of incr; 1 unless given
+	// ReturnValue makes a delete or a touch answer like a get. It takes no condition, and is not for transactions.
+	ReturnValue bool `json:"return_value,omitempty"`
 
 	// Conditions of all but get and delete_prefix.
 	IfVersion *uint64 `json:"if_version,omitempty"` // 0: the key must not exist
@@ -54,8 +56,8 @@ type BatchLine struct {
 	Keys     uint64 `json:"keys,omitempty"`
 }
 
-// BatchAnswer is one line of the answer. If Error is empty, the operation has succeeded. An answer to get also has the
-// fields of Key.
+// BatchAnswer is one line of the answer. If Error is empty, the operation has succeeded. An answer to get, or
+// with ReturnValue, also has the fields of Key.
 type BatchAnswer struct {
 	Line uint64 `json:"line"`
 	*Key

@@ -35,3 +35,7 @@ const (
 // RestoreOwners is the level from which the fence names the owner of each restore's range, a standby closes the ranges
 // of its source, and nodes report closed ranges and unsettled transactions with their positions.
 const RestoreOwners = 17
+
+// WriteOptions is the level from which a write may carry the answer that its idempotency key replays, and an increment
+// or a touch may name a time of expiry.
+const WriteOptions = 17

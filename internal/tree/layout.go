@@ -14,8 +14,11 @@ import (
 
 // This file has the names of the stored keys, and the anchor. All are a stored format.
 
+// CollectionTypePrefix begins the content type of every collection. In a flat one, the name of Redis's type follows.
+const CollectionTypePrefix = "application/vnd.kring."
+
 // ContentTypePrefix begins the content type of a head. The name of Redis's type follows: hash, set, zset, list or stream.
-const ContentTypePrefix = "application/vnd.kring.tree."
+const ContentTypePrefix = CollectionTypePrefix + "tree."
 
 // IsHead reports whether a value with this content type is the head of a tree.
 func IsHead(contentType string) bool { return strings.HasPrefix(contentType, ContentTypePrefix) }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,7 +14,8 @@ import (
 )
 
 // The value of an answer, little endian: format byte; version, time in Unix milliseconds and number, 8 bytes each;
-// flags, 1; hash; CRC-32C of the whole key in Pebble and everything before, 4.
+// flags, 1; only if its flag is set, the length of Answer.Value in 4 bytes, and that value; hash; CRC-32C of the whole
+// key in Pebble and everything before, 4.
 //
 // An answer older than entry.AnswersKeptMillis no longer counts. The store deletes those in the background
 // (gc_answers.go). The time of an answer comes from answerMillis, because the hybrid time of an entry
@@ -24,6 +26,7 @@ const (
 
 	flagAnswerExisted  = 1
 	flagAnswerIsNumber = 2
+	flagAnswerHasValue = 4
 )
 
 func appendAnswerKey(dst []byte, p ring.PartitionID, generation uint32, idempotencyKey []byte) []byte {
@@ -59,31 +62,44 @@ func appendAnswer(dst, key []byte, e *entry.Entry, millis uint64) []byte {
 	if e.IsNumber {
 		flags |= flagAnswerIsNumber
 	}
-	dst = append(append(dst, flags), e.Idempotency.Hash...)
+	if value := e.Idempotency.Answer; len(value) > 0 {
+		dst = append(le.AppendUint32(append(dst, flags|flagAnswerHasValue), uint32(len(value))), value...)
+	} else {
+		dst = append(dst, flags)
+	}
+	dst = append(dst, e.Idempotency.Hash...)
 	return le.AppendUint32(dst, valueChecksum(key, dst[start:]))
 }
 
-// decodeAnswer decodes b, which was found under key. a.Hash aliases b. The error wraps ErrCorrupt.
+// decodeAnswer decodes b, which was found under key. Its slices alias b. The error wraps ErrCorrupt.
 func decodeAnswer(key, b []byte, a *Answer) error {
-	if len(b) < answerHeaderBytes+entry.MinIdempotencyHashBytes+crcBytes ||
-		len(b) > answerHeaderBytes+entry.MaxIdempotencyHashBytes+crcBytes {
+	if len(b) < answerHeaderBytes+entry.MinIdempotencyHashBytes+crcBytes {
 		return fmt.Errorf("%w: answer %x has %d bytes", ErrCorrupt, key, len(b))
 	}
 	if err := checkRecord(key, b); err != nil {
 		return err
 	}
-	if b[0] != formatAnswer || b[25]&^(flagAnswerExisted|flagAnswerIsNumber) != 0 {
+	if b[0] != formatAnswer || b[25]&^(flagAnswerExisted|flagAnswerIsNumber|flagAnswerHasValue) != 0 {
 		return fmt.Errorf("%w: answer %x has format %d and flags %#x", ErrCorrupt, key, b[0], b[25])
 	}
 	le := binary.LittleEndian
-	body := b[:len(b)-crcBytes]
+	var value []byte
+	hash := b[answerHeaderBytes : len(b)-crcBytes]
+	if b[25]&flagAnswerHasValue != 0 {
+		end := min(4+uint64(le.Uint32(hash)), uint64(len(hash)))
+		value, hash = hash[4:end], hash[end:]
+	}
+	if len(hash) < entry.MinIdempotencyHashBytes || len(hash) > entry.MaxIdempotencyHashBytes {
+		return fmt.Errorf("%w: answer %x has a hash of %d bytes", ErrCorrupt, key, len(hash))
+	}
 	*a = Answer{
 		Version:  le.Uint64(b[1:]),
 		Millis:   le.Uint64(b[9:]),
 		Number:   int64(le.Uint64(b[17:])),
 		Existed:  b[25]&flagAnswerExisted != 0,
 		IsNumber: b[25]&flagAnswerIsNumber != 0,
-		Hash:     body[answerHeaderBytes:],
+		Hash:     hash,
+		Value:    value,
 	}
 	return nil
 }
@@ -91,8 +107,9 @@ func decodeAnswer(key, b []byte, a *Answer) error {
 // addAnswer adds the answer to e, an idempotent request, and its index record. now is Applied.Millis.
 func addAnswer(b *pebble.Batch, p ring.PartitionID, generation uint32, e *entry.Entry, now uint64, scratch *[]byte) error {
 	millis := answerMillis(e, now)
+	size := answerHeaderBytes + 4 + len(e.Idempotency.Answer) + len(e.Idempotency.Hash) + crcBytes
 	*scratch = appendAnswerKey((*scratch)[:0], p, generation, e.Idempotency.Key)
-	if err := b.Set(*scratch, appendAnswer(nil, *scratch, e, millis), nil); err != nil {
+	if err := b.Set(*scratch, appendAnswer(make([]byte, 0, size), *scratch, e, millis), nil); err != nil {
 		return err
 	}
 	*scratch = appendAnswerTimeKey((*scratch)[:0], p, generation, millis, e.Idempotency.Key)
@@ -118,7 +135,7 @@ func (d *diskStore) readAnswer(p ring.PartitionID, idempotencyKey []byte) (a Ans
 		return Answer{}, false, d.handleReadError(diskio.WrapPebbleError(err))
 	}
 	if err = decodeAnswer(key, b, &a); err == nil {
-		a.Hash = cloneBytes(a.Hash)
+		a.Hash, a.Value = cloneBytes(a.Hash), bytes.Clone(a.Value)
 	}
 	if err = firstError(err, diskio.WrapPebbleError(closer.Close())); err != nil {
 		return Answer{}, false, d.handleReadError(fmt.Errorf("partition %d: %w; %s", p, err, diskio.CorruptionAdvice))

@@ -65,6 +65,7 @@ type Answer struct {
 	IsNumber bool
 	Number   int64
 	Hash     []byte // hash of the request
+	Value    []byte // entry.Idempotency.Answer
 }
 
 // Applied is one committed entry to apply.

@@ -108,6 +108,8 @@ type options struct {
 	wantExisted          bool
 	unary                bool
 	ttl, ttlIfNew        time.Duration
+	expiresAt            time.Time
+	hasExpiresAt         bool // ExpiresAt was given, even the zero time
 	noDefaultTTL         bool
 	renewal              bool
 	idempotencyKey       string
@@ -145,6 +147,10 @@ func WithAttributes(a Attributes) Option { return func(o *options) { o.attribute
 // TTL makes a value that Put writes expire after d, by the primary's clock. After that, the key is absent. d is rounded
 // up to a millisecond and must not be negative; 0 sets no TTL. TTL overrides Attributes.Expires. Incr ignores it.
 func TTL(d time.Duration) Option { return func(o *options) { o.ttl = d } }
+
+// ExpiresAt replaces a TTL with a time on the cluster's clock: for Put, for Touch and GetAndTouch with a ttl of 0, and
+// for a key that Incr creates. With a time in the past, the key is absent at once. The zero time is refused.
+func ExpiresAt(t time.Time) Option { return func(o *options) { o.expiresAt, o.hasExpiresAt = t, true } }
 
 // NoDefaultTTL exempts a Put or an Incr from the default TTL of its key's prefix, which an operator may have set.
 func NoDefaultTTL() Option { return func(o *options) { o.noDefaultTTL = true } }

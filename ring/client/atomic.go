@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/kringdb/kring/internal/admission"
@@ -27,8 +28,11 @@ const opOverheadBytes = 32 // at least what the log adds to each operation
 //
 // The ops are of one of two forms:
 //   - All are OpGet. The results are then of the same moment. An absent key has ErrNotFound and an Absence.
-//   - They are OpPut, OpDelete and OpCheck, each with If, IfVersion or IfUnchanged if it depends on the key's state. A
-//     transaction may consist of checks alone.
+//   - They are OpPut, OpDelete, OpIncr and OpCheck, each with If, IfVersion or IfUnchanged if it depends on the key's
+//     state. A transaction may consist of checks alone.
+//
+// OpIncr works like Incr, and returns its sum in Number. It adds a read to the cost, and transactions that increment
+// the same key take turns.
 //
 // If a condition does not hold, Atomic fails with ErrPreconditionFailed and changes nothing. The results then have Err
 // where a condition does not hold, and the current version of keys that have a condition. Both cover only the keys of one
@@ -49,16 +53,27 @@ func (c *Client) atomic(ctx context.Context, ops []Op, opts []Option, retries bo
 		return nil, err
 	}
 	other := keyWithOtherTag(ops)
-	q.applyOptions(opts)
+	if err := c.applyOptions(&q, opts); err != nil {
+		return nil, err
+	}
 	if q.condition != nil || q.wantExisted {
 		return nil, kverr.New(kverr.BadRequest, "conditions belong to the single operations of a transaction")
 	}
 	var results []OpResult
 	var err error
+	var increments []int
+	for i := range ops {
+		if ops[i].Kind == OpIncr {
+			increments = append(increments, i)
+		}
+	}
 	began := c.reporter.begin(ctx)
-	if other != nil && !q.isMutation {
+	switch {
+	case len(increments) > 0:
+		results, err = c.transactWithIncrements(ctx, &q, ops, increments)
+	case other != nil && !q.isMutation:
 		results, err = c.readMultiPartition(ctx, &q, retries)
-	} else {
+	default:
 		results, err = c.transact(ctx, &q)
 	}
 	c.reporter.end(ctx, began, err)
@@ -138,7 +153,7 @@ func (q *call) addParts(ops []Op) error {
 		if op.Kind == OpGet {
 			gets++
 		}
-		q.isMutation = q.isMutation || op.Kind == OpPut || op.Kind == OpDelete
+		q.isMutation = q.isMutation || op.Kind == OpPut || op.Kind == OpDelete || op.Kind == OpIncr
 		q.parts = append(q.parts, part)
 	}
 	if gets != 0 && gets != len(ops) {
@@ -149,9 +164,9 @@ func (q *call) addParts(ops []Op) error {
 }
 
 func encodeOp(op *Op) (*kringv1.Request_Part, error) {
-	var o options
-	for _, opt := range op.Options {
-		opt(&o)
+	o, err := collectOptions(op.Options)
+	if err != nil {
+		return nil, err
 	}
 	part := &kringv1.Request_Part{Key: op.Key, Condition: encodeCondition(&o.condition)}
 	switch {
@@ -159,8 +174,8 @@ func encodeOp(op *Op) (*kringv1.Request_Part, error) {
 		return nil, kverr.New(kverr.BadRequest, "an idempotency key belongs to the whole transaction, not to one operation")
 	case o.reservation != 0:
 		return nil, kverr.New(kverr.BadRequest, "a reservation belongs to the whole transaction, not to one operation")
-	case o.ttl < 0:
-		return nil, kverr.Newf(kverr.BadRequest, "the TTL is %v: give a positive one", o.ttl)
+	case min(o.ttl, o.ttlIfNew) < 0:
+		return nil, kverr.Newf(kverr.BadRequest, "the TTL is %v: give a positive one", min(o.ttl, o.ttlIfNew))
 	case op.Kind == OpGet && part.GetCondition() != nil:
 		return nil, kverr.New(kverr.BadRequest, "a get has no condition")
 	}
@@ -169,6 +184,9 @@ func encodeOp(op *Op) (*kringv1.Request_Part, error) {
 		part.Op, part.Value, part.Renewal = kringv1.Op_OP_PUT, op.Value, o.renewal
 		part.Attributes, part.TtlMillis, part.NoDefaultTtl = encodeAttributes(&o.attributes), ceilMillis(o.ttl), o.noDefaultTTL
 		return part, checkAttributes(part.Attributes)
+	case OpIncr: // putOfSum replaces the part. Until then, its value makes the hash of Once depend on the delta
+		part.Op, part.Value = kringv1.Op_OP_INCREMENT, strconv.AppendInt(nil, op.Delta, 10)
+		part.Attributes, part.TtlMillis, part.NoDefaultTtl = o.encodeExpiresAt(), ceilMillis(o.ttlIfNew), o.noDefaultTTL
 	case OpGet:
 		part.Op = kringv1.Op_OP_GET
 	case OpDelete:
@@ -182,7 +200,8 @@ func encodeOp(op *Op) (*kringv1.Request_Part, error) {
 	case OpDeletePrefix:
 		return nil, kverr.New(kverr.BadRequest, "a transaction does not delete a prefix: name each key")
 	default:
-		return nil, kverr.New(kverr.BadRequest, "a transaction does not increment: read the number, then put the sum on the condition that the version is the same")
+		return nil, kverr.New(kverr.BadRequest, "a transaction that writes returns no values: read first, "+
+			"then write on the condition that the versions are the same")
 	}
 	return part, nil
 }
@@ -208,15 +227,20 @@ func (q *call) results(resp *kringv1.Response) []OpResult {
 		case !s.GetExists():
 			r.Err = kverr.New(kverr.NotFound, "")
 		default:
-			r.Value.Value, r.Size = s.GetValue(), uint64(len(s.GetValue()))
-			if r.Size < MaxValueBytes/4 { // a small value must not keep its whole frame in memory
-				r.Value.Value = bytes.Clone(r.Value.Value)
-			}
-			r.TTL = time.Duration(s.GetTtlMillis()) * time.Millisecond
-			if a := s.GetAttributes(); a != nil {
-				r.Attributes = decodeAttributes(a, true)
-			}
+			r.setState(s)
 		}
 	}
 	return out
+}
+
+// setState sets all of v but its Result from the state of a key that exists.
+func (v *Value) setState(s *kringv1.Response_State) {
+	v.Value, v.Size = s.GetValue(), uint64(len(s.GetValue()))
+	if v.Size < MaxValueBytes/4 { // a small value must not keep its whole frame in memory
+		v.Value = bytes.Clone(v.Value)
+	}
+	v.TTL = time.Duration(s.GetTtlMillis()) * time.Millisecond
+	if a := s.GetAttributes(); a != nil {
+		v.Attributes = decodeAttributes(a, true)
+	}
 }

@@ -38,7 +38,7 @@ const (
 	maxConcurrentConfirms = 256
 )
 
-// errReadConflict ends a read that may not try again.
+// errReadConflict ends a read that may not try again, or the try of an update whose keys have changed.
 var errReadConflict = errors.New("a key has changed during the read")
 
 // partitionOps is the parts of a transaction that belong to one partition.

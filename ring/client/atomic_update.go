@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -24,84 +25,133 @@ import (
 // So an error of change in a repeat does not prove that the first call wrote nothing.
 // The limits and the other errors are those of Atomic.
 func (c *Client) Update(ctx context.Context, keys [][]byte, change func(read []OpResult) ([]Op, error), opts ...Option) error {
-	ctx, cancel := c.withTimeout(ctx)
-	defer cancel()
-	gets := make([]Op, len(keys))
-	for i, key := range keys {
-		gets[i] = Op{Kind: OpGet, Key: key}
-	}
 	opts = withKeysOnlyHash(opts, keys)
-	var reservation Reservation // keys without conflicts pay for none
-	if c.contendedKeys.hasAny(keys) {
-		reservation = NewReservation()
-	}
-	var work time.Duration // duration of the slowest call of change
-	timed := func(read []OpResult) ([]Op, error) {
+	u := c.newUpdate(keys, 0)
+	u.needsAbsence = true
+	return u.run(ctx, func(ctx context.Context, read []OpResult) error {
+		ops := make([]Op, len(keys))
+		for i, key := range keys { // runs before change, which may modify read
+			ops[i] = Op{Kind: OpCheck, Key: key, Options: []Option{IfUnchanged(&read[i])}}
+		}
 		began := time.Now()
 		writes, err := change(read)
-		work = max(work, time.Since(began))
-		return writes, err
-	}
-	for {
-		conflict, err := c.tryUpdate(ctx, gets, timed, opts, reservation, 2*work)
-		if !conflict {
+		u.work = max(u.work, time.Since(began))
+		if err != nil || len(writes) == 0 {
+			u.endReservation(ctx)
 			return err
 		}
-		if reservation == 0 {
-			reservation = NewReservation()
+		if ops, err = addWrites(ops, writes); err != nil {
+			return err
+		}
+		results, err := c.Atomic(ctx, ops, append(slices.Clip(opts), Reserve(u.reservation))...)
+		for i := range results {
+			if results[i].Err != nil {
+				c.contendedKeys.record(ops[i].Key)
+			}
+		}
+		if errors.Is(err, ErrPreconditionFailed) {
+			return errReadConflict
+		}
+		return err
+	})
+}
+
+// update is a write that depends on a read, with all its tries.
+type update struct {
+	client      *Client
+	gets        []Op
+	reservation Reservation   // keys without conflicts pay for none
+	work        time.Duration // the longest time that a try has needed between its read and its write
+	// needsAbsence says that the write must notice a key that was created and deleted again.
+	needsAbsence bool
+}
+
+// newUpdate returns the update of some keys. reservation is the caller's own; 0: it has none.
+func (c *Client) newUpdate(keys [][]byte, reservation Reservation) *update {
+	u := &update{client: c, gets: make([]Op, len(keys)), reservation: reservation}
+	for i, key := range keys {
+		u.gets[i] = Op{Kind: OpGet, Key: key}
+	}
+	if reservation == 0 && c.contendedKeys.hasAny(keys) {
+		u.reservation = NewReservation()
+	}
+	return u
+}
+
+// run reads the keys at one moment and calls write. If that returns errReadConflict, run reserves the keys and starts
+// again, until ctx ends.
+func (u *update) run(ctx context.Context, write func(ctx context.Context, read []OpResult) error) error {
+	ctx, cancel := u.client.withTimeout(ctx)
+	defer cancel()
+	for {
+		read, err := u.read(ctx)
+		bytes := 0
+		for i := range read {
+			bytes += int(read[i].Size)
+		}
+		if err == nil {
+			err = write(ctx, read)
+		}
+		if !errors.Is(err, errReadConflict) {
+			return err
+		}
+		admission.ChargeBytes(ctx, -bytes) // the next try replaces these values
+		if u.reservation == 0 {
+			u.reservation = NewReservation()
 		}
 	}
 }
 
-// tryUpdate is one try of Update.
-func (c *Client) tryUpdate(ctx context.Context, gets []Op, change func([]OpResult) ([]Op, error), opts []Option,
-	reservation Reservation, extra time.Duration,
-) (conflict bool, err error) {
-	read, err := c.atomic(ctx, gets, []Option{ReserveLonger(reservation, extra)}, reservation != 0)
-	if errors.Is(err, errReadConflict) {
-		return true, nil
+func (u *update) read(ctx context.Context) ([]OpResult, error) {
+	if len(u.gets) != 1 || u.reservation != 0 || u.needsAbsence {
+		return u.client.atomic(ctx, u.gets, []Option{ReserveLonger(u.reservation, 2*u.work)}, u.reservation != 0)
 	}
-	if err != nil {
-		return false, err
+	v, err := u.client.Get(ctx, u.gets[0].Key) // costs the node less than a transaction
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return nil, err
 	}
-	ops := make([]Op, len(gets))
-	for i := range gets { // runs before change, which may modify read
-		ops[i] = Op{Kind: OpCheck, Key: gets[i].Key, Options: []Option{IfUnchanged(&read[i])}}
-	}
-	writes, err := change(read)
-	if err != nil || len(writes) == 0 {
-		c.endReservation(ctx, gets, reservation)
-		return false, err
-	}
-	ops, err = addWrites(ops, writes)
-	if err != nil {
-		return false, err
-	}
-	results, err := c.Atomic(ctx, ops, append(slices.Clip(opts), Reserve(reservation))...)
-	for i := range results {
-		if results[i].Err != nil {
-			c.contendedKeys.record(ops[i].Key)
-		}
-	}
-	return errors.Is(err, ErrPreconditionFailed), err
+	return []OpResult{{Value: v, Err: err}}, nil
 }
 
-// endReservation passes the keys of a read to the next caller. It ignores errors, because the node also ends a reservation after a timeout.
-func (c *Client) endReservation(ctx context.Context, gets []Op, reservation Reservation) {
-	if reservation == 0 {
+// endReservation passes the keys to the next caller. It ignores errors, because the node also ends a reservation after
+// a timeout.
+func (u *update) endReservation(ctx context.Context) {
+	if u.reservation == 0 {
 		return
 	}
-	checks := make([]*kringv1.Request_Part, len(gets))
-	for i := range gets {
-		checks[i] = &kringv1.Request_Part{Key: gets[i].Key, Condition: &kringv1.Condition{IfExists: true}}
+	checks := make([]*kringv1.Request_Part, len(u.gets))
+	for i := range u.gets {
+		checks[i] = &kringv1.Request_Part{Key: u.gets[i].Key, Condition: &kringv1.Condition{IfExists: true}}
 	}
 	ctx, cancel := context.WithTimeout(ctx, reservationDuration)
 	defer cancel()
-	_, _ = forEachPartition(ctx, splitByPartition(checks, len(c.Table().Partitions)), maxConcurrentConfirms, func(ctx context.Context, s *partitionOps) error {
-		_, _ = c.do(ctx, &call{op: kringv1.Op_OP_TRANSACT, key: s.parts[0].GetKey(), parts: s.parts[:1], reservation: reservation, holdsReservation: true})
+	shares := splitByPartition(checks, len(u.client.Table().Partitions))
+	_, _ = forEachPartition(ctx, shares, maxConcurrentConfirms, func(ctx context.Context, s *partitionOps) error {
+		_, _ = u.client.do(ctx, &call{
+			op: kringv1.Op_OP_TRANSACT, key: s.parts[0].GetKey(), parts: s.parts[:1],
+			reservation: u.reservation, holdsReservation: true,
+		})
 		return nil
 	})
 }
+
+// whileUnchanged returns a condition that holds if own does, and the key still has the version of read. own may be nil.
+func whileUnchanged(own *kringv1.Condition, read *OpResult) *kringv1.Condition {
+	if versions := own.GetIfVersions(); len(versions) > 0 && !slices.Contains(versions, read.Version) {
+		return neverHolds()
+	}
+	c := &kringv1.Condition{
+		IfExists: own.GetIfExists(), IfAbsent: own.GetIfAbsent() || read.Err != nil, IfVersions: own.GetIfVersions(),
+		IfNotVersions: own.GetIfNotVersions(), AbsentSince: own.GetAbsentSince(), Guards: own.GetGuards(),
+	}
+	if read.Err == nil {
+		c.IfVersions = []uint64{read.Version}
+	}
+	return c
+}
+
+// neverHolds returns the condition of a write that must not be applied. A node still replays its stored answer.
+func neverHolds() *kringv1.Condition { return &kringv1.Condition{IfExists: true, IfAbsent: true} }
 
 // addWrites merges writes into checks. A write of a checked key takes the place and the condition of the check.
 func addWrites(checks, writes []Op) ([]Op, error) {

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/kringdb/kring/internal/clusterlevel"
 )
 
 // Once applies a write at most once for all calls with this ID, for the ten minutes that the cluster remembers it. A
@@ -17,6 +19,14 @@ import (
 // another value, condition or TTL fails with kverr.IdempotencyMismatch. The cluster remembers refusals only in a
 // Batch.
 func Once(id string) Option { return IdempotencyKey(id, nil) }
+
+// checkKeepsAnswer checks a call that reads before it writes. With Once, its write carries an answer for a repeat.
+func (c *Client) checkKeepsAnswer(q *call) error {
+	if err := q.validate(); err != nil || q.idempotencyKey == "" {
+		return err
+	}
+	return c.checkLevel(clusterlevel.WriteOptions, "an idempotency key for this call")
+}
 
 // contentHash returns a hash of what q requests. It must stay the same in every build, because the program that repeats
 // a call may be newer than the one that made it.

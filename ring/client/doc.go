@@ -44,7 +44,7 @@
 //	api.go, config.go, errors.go  the public types, options, defaults and errors
 //	client.go                     Open, Close and the client's goroutines
 //	kv*.go                        calls for single keys, Batch and DeletePrefix
-//	atomic*.go                    transactions, Update, reservations and guards
+//	atomic*.go                    transactions with their increments, Update, reservations and guards
 //	scan*.go                      listings, with their routes and their memory budget
 //	watch*.go                     watches, with their hub, feeds, positions and stalls
 //	call*.go                      the attempts of one request: retries, idempotency and near reads

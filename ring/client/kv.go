@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/clusterlevel"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
 )
 
 // Get returns key's value, or kverr.NotFound if there is none. The caller owns the returned memory.
@@ -35,29 +37,26 @@ func (c *Client) Delete(ctx context.Context, key []byte, opts ...Option) (Result
 }
 
 // Incr adds delta to the decimal number that key's value holds, and returns the sum. An absent key counts as 0. An
-// existing key keeps its expiry. TTLIfNew gives a new key one. Incr fails with
+// existing key keeps its expiry. TTLIfNew or ExpiresAt gives a new key one. Incr fails with
 // kverr.NotANumber if the value or the sum is not a 64-bit number. Its other errors are those of Put.
 func (c *Client) Incr(ctx context.Context, key []byte, delta int64, opts ...Option) (int64, Result, error) {
 	q := call{op: kringv1.Op_OP_INCREMENT, key: key, increment: delta, isMutation: true}
-	q.applyOptions(opts)
-	resp, err := c.do(ctx, &q)
+	resp, err := c.doWith(ctx, &q, opts)
 	return resp.GetNumber(), q.result(resp), err
 }
 
-// Touch makes key expire after ttl, counted from now. With a ttl of 0, the key never expires. The value and the other
-// attributes stay. The key gets a new version, as after a Put. If key is absent, Touch fails with kverr.NotFound, whatever
-// the condition is. Its other errors are those of Put.
+// Touch makes key expire after ttl, counted from now. With a ttl of 0, the key expires as ExpiresAt says, or
+// never. The value and the other attributes stay. The key gets a new version, as after a Put. If key is absent, Touch
+// fails with kverr.NotFound, whatever the condition is. Its other errors are those of Put.
 func (c *Client) Touch(ctx context.Context, key []byte, ttl time.Duration, opts ...Option) (Result, error) {
 	q := call{op: kringv1.Op_OP_TOUCH, key: key, ttl: ttl, isMutation: true}
-	q.applyOptions(opts)
-	resp, err := c.do(ctx, &q)
+	resp, err := c.doWith(ctx, &q, opts)
 	return q.result(resp), err
 }
 
 func (c *Client) read(ctx context.Context, op kringv1.Op, key []byte, opts []Option) (Value, error) {
 	q := call{op: op, key: key}
-	q.applyOptions(opts)
-	resp, err := c.do(ctx, &q)
+	resp, err := c.doWith(ctx, &q, opts)
 	if err == nil && !admission.ChargeBytes(ctx, len(resp.GetValue())) {
 		err = errNoMemory
 	}
@@ -81,19 +80,26 @@ func (c *Client) read(ctx context.Context, op kringv1.Op, key []byte, opts []Opt
 
 func (c *Client) mutate(ctx context.Context, op kringv1.Op, key, value []byte, opts []Option) (Result, error) {
 	q := call{op: op, key: key, value: value, isMutation: true}
-	q.applyOptions(opts)
-	resp, err := c.do(ctx, &q)
+	resp, err := c.doWith(ctx, &q, opts)
 	return q.result(resp), err
 }
 
-// applyOptions sets what the options request.
-func (q *call) applyOptions(opts []Option) {
-	if len(opts) == 0 {
-		return
+// doWith is do with options.
+func (c *Client) doWith(ctx context.Context, q *call, opts []Option) (*kringv1.Response, error) {
+	if err := c.applyOptions(q, opts); err != nil {
+		return nil, err
 	}
-	var o options
-	for _, opt := range opts {
-		opt(&o)
+	return c.do(ctx, q)
+}
+
+// applyOptions sets what the options request.
+func (c *Client) applyOptions(q *call, opts []Option) error {
+	if len(opts) == 0 {
+		return nil
+	}
+	o, err := collectOptions(opts)
+	if err != nil {
+		return err
 	}
 	q.unary, q.wantExisted = o.unary, o.wantExisted && q.isMutation
 	q.reservation, q.extraReservationTime, q.guarded = o.reservation, o.extraReservationTime, o.guarded
@@ -103,6 +109,15 @@ func (q *call) applyOptions(opts []Option) {
 	if q.op == kringv1.Op_OP_INCREMENT {
 		q.ttl = o.ttlIfNew
 	}
+	if o.hasExpiresAt && (q.op == kringv1.Op_OP_INCREMENT || q.op == kringv1.Op_OP_TOUCH) {
+		if q.ttl != 0 {
+			return errTwoExpiries
+		}
+		if err := c.checkLevel(clusterlevel.WriteOptions, "a time of expiry for an increment or a touch"); err != nil {
+			return err
+		}
+		q.attributes = o.encodeExpiresAt()
+	}
 	if q.isMutation {
 		q.condition, q.noDefaultTTL = encodeCondition(&o.condition), o.noDefaultTTL
 		q.idempotencyKey, q.idempotencyHash = o.idempotencyKey, o.idempotencyHash
@@ -110,6 +125,16 @@ func (q *call) applyOptions(opts []Option) {
 			q.idempotencyHash = q.contentHash()
 		}
 	}
+	return nil
+}
+
+// checkLevel refuses a feature that some nodes may not know yet.
+func (c *Client) checkLevel(level uint32, feature string) error {
+	if current := c.Table().Settings.Level; current < level {
+		return kverr.Newf(kverr.UpgradeFirst, "%s needs cluster level %d, and the level is %d: "+
+			"once all members run this release, run `kring level raise`", feature, level, current)
+	}
+	return nil
 }
 
 // encodeAttributes encodes a; nil if a is empty.

@@ -18,9 +18,16 @@ const (
 	OpDelete
 	OpIncr
 	OpCheck        // Atomic only: changes nothing, but its condition must hold
-	OpTouch        // Batch only: the option TTL has the new TTL; without it, the key never expires
+	OpTouch        // Batch only: the option TTL or ExpiresAt has the new expiry; without them, there is none
 	OpDeletePrefix // Batch only: Key is the prefix; it runs after all earlier operations, and before all later ones
+	OpGetAndDelete // Batch only
+	OpGetAndTouch  // Batch only: the options are those of OpTouch
 )
+
+// isSingleWrite reports whether an operation is one request that writes, and so may overlap with the next of its key.
+func (k OpKind) isSingleWrite() bool {
+	return k == OpPut || k == OpDelete || k == OpIncr || k == OpTouch
+}
 
 // Op is one operation of Batch or Atomic.
 type Op struct {
@@ -33,7 +40,7 @@ type Op struct {
 
 // OpResult is the result of one Op.
 type OpResult struct {
-	Value        // OpGet sets all of it; the others set only Value.Result
+	Value        // OpGet, OpGetAndDelete and OpGetAndTouch set all of it; the others set only Value.Result
 	Number int64 // the sum of OpIncr, or the number of keys that OpDeletePrefix has deleted
 	Err    error
 	// Absence is set if an OpGet of Atomic finds no value. See IfUnchanged.
@@ -59,7 +66,7 @@ func (c *Client) Batch(ctx context.Context, ops []Op) []OpResult {
 			op := &ops[i]
 			if !yield(inorder.Task[OpResult]{
 				Key: string(op.Key), Bytes: int64(len(op.Key) + len(op.Value)), Exclusive: op.Kind == OpDeletePrefix,
-				Pipelined: op.Kind != OpGet && op.Kind != OpDeletePrefix,
+				Pipelined: op.Kind.isSingleWrite(),
 				Run:       func(ctx context.Context) OpResult { return c.runInOrder(ctx, op, uint64(i), &failures) },
 			}) {
 				return
@@ -78,7 +85,8 @@ func (c *Client) Batch(ctx context.Context, ops []Op) []OpResult {
 
 // runInOrder runs the operation with this index in its batch.
 func (c *Client) runInOrder(ctx context.Context, op *Op, index uint64, failures *inorder.Failures) OpResult {
-	once := inorder.WriteOf(ctx) != nil && len(op.Options) > 0 && AskedBy(op.Options...).IdempotencyKey != ""
+	writesKey := op.Kind != OpGet && op.Kind != OpDeletePrefix
+	once := writesKey && len(op.Options) > 0 && AskedBy(op.Options...).IdempotencyKey != ""
 	if !once {
 		return inorder.Pipeline(ctx, func() OpResult { return c.runOp(ctx, op) })
 	}
@@ -104,6 +112,10 @@ func (c *Client) runOp(ctx context.Context, op *Op) (r OpResult) {
 		r.Number, r.Result, r.Err = c.Incr(ctx, op.Key, op.Delta, op.Options...)
 	case OpTouch:
 		r.Result, r.Err = c.Touch(ctx, op.Key, AskedBy(op.Options...).TTL, op.Options...)
+	case OpGetAndDelete:
+		r.Value, r.Err = c.GetAndDelete(ctx, op.Key, op.Options...)
+	case OpGetAndTouch:
+		r.Value, r.Err = c.GetAndTouch(ctx, op.Key, AskedBy(op.Options...).TTL, op.Options...)
 	case OpDeletePrefix:
 		if len(op.Options) > 0 {
 			return OpResult{Err: kverr.New(kverr.BadRequest, "the deletion of a prefix takes no options")}

@@ -15,7 +15,8 @@ var negativeNumberPattern = regexp.MustCompile(`^-[0-9]*\.?[0-9]+([eE][-+]?[0-9]
 // take for a flag. It puts the command's flags first, then "--", then the arguments in their order.
 func escapeNegativeNumbers(root *cobra.Command, args []string) []string {
 	cmd, rest, err := root.Find(args)
-	if err != nil || cmd.Parent() != root || !slices.Contains([]string{"put", "get", "del", "incr", "touch"}, cmd.Name()) || slices.Contains(rest, "--") {
+	takeNumbers := []string{"put", "get", "del", "incr", "touch", "txn"}
+	if err != nil || cmd.Parent() != root || !slices.Contains(takeNumbers, cmd.Name()) || slices.Contains(rest, "--") {
 		return args
 	}
 	var flags, values []string

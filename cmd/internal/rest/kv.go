@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring/client"
 )
 
 // KeyResult is the result of a call for one key.
@@ -24,6 +25,7 @@ type KeyResult struct {
 	Replayed    bool   // mutations: this is the answer to an earlier request with the same idempotency key
 	Size        int64  // Get: bytes of the value
 	Body        io.ReadCloser
+	Value       []byte // mutations: the body of the answer
 }
 
 // Mutation holds the options that Put, Delete, Incr and Touch share. The zero value sets none.
@@ -32,6 +34,23 @@ type Mutation struct {
 	// IdempotencyKey identifies the mutation. Gateways apply it exactly once, even if it is sent repeatedly. Empty: no
 	// key.
 	IdempotencyKey string
+	Expires        time.Time // Put, Incr and Touch: it replaces the TTL; zero: not set
+	ReturnValue    bool      // Delete and Touch: set KeyResult.Value
+}
+
+// request returns the request of a mutation. ttl is 0 if it has none.
+func (m *Mutation) request(method string, key []byte, ttl time.Duration) Request {
+	query := url.Values{}
+	if ttl != 0 {
+		query.Set("ttl", ttl.String())
+	}
+	if !m.Expires.IsZero() {
+		query.Set("expires", m.Expires.UTC().Format(time.RFC3339Nano))
+	}
+	if m.ReturnValue {
+		query.Set("return_value", "true")
+	}
+	return Request{Method: method, Path: KeyPath(key), Query: query, Header: m.header()}
 }
 
 func (m *Mutation) header() http.Header {
@@ -60,18 +79,15 @@ type PutOptions struct {
 
 // Put stores value under key.
 func (c *Client) Put(ctx context.Context, key, value []byte, o PutOptions) (KeyResult, error) {
-	r := Request{Method: http.MethodPut, Path: KeyPath(key), Header: o.header(), Body: value}
+	r := o.request(http.MethodPut, key, o.TTL)
+	r.Body = value
 	if value == nil {
 		r.Body = []byte{}
 	}
 	if o.ContentType != "" {
 		r.Header.Set("Content-Type", o.ContentType)
 	}
-	if o.TTL != 0 {
-		r.Query = url.Values{"ttl": {o.TTL.String()}}
-	}
-	answer, _, err := c.doAndReadBody(ctx, r)
-	return answer, err
+	return c.mutateKey(ctx, r)
 }
 
 // Delete removes key. m may be nil. An absent key is no error.
@@ -79,35 +95,31 @@ func (c *Client) Delete(ctx context.Context, key []byte, m *Mutation) (KeyResult
 	if m == nil {
 		m = &Mutation{}
 	}
-	answer, _, err := c.doAndReadBody(ctx, Request{Method: http.MethodDelete, Path: KeyPath(key), Header: m.header()})
-	return answer, err
+	return c.mutateKey(ctx, m.request(http.MethodDelete, key, 0))
 }
 
 // Incr adds delta to the number that key holds, and returns the sum. A new key expires after ttl, unless that is 0.
 func (c *Client) Incr(ctx context.Context, key []byte, delta int64, ttl time.Duration, m Mutation) (int64, KeyResult, error) {
-	query := url.Values{"incr": {strconv.FormatInt(delta, 10)}}
-	if ttl != 0 {
-		query.Set("ttl", ttl.String())
-	}
-	answer, body, err := c.doAndReadBody(ctx, Request{Method: http.MethodPost, Path: KeyPath(key), Query: query, Header: m.header()})
+	r := m.request(http.MethodPost, key, ttl)
+	r.Query.Set("incr", strconv.FormatInt(delta, 10))
+	answer, err := c.mutateKey(ctx, r)
 	if err != nil {
 		return 0, KeyResult{}, err
 	}
-	number, err := strconv.ParseInt(string(body), 10, 64)
+	number, err := strconv.ParseInt(string(answer.Value), 10, 64)
 	if err != nil {
-		return 0, answer, fmt.Errorf("the gateway answered %q and not a number: is it a Kring gateway?", body)
+		return 0, answer, fmt.Errorf("the gateway answered %.100q and not a number: is it a Kring gateway?", answer.Value)
 	}
 	return number, answer, nil
 }
 
-// Touch makes key expire after ttl; 0: never.
+// Touch makes key expire after ttl; 0: at m.Expires, or never.
 func (c *Client) Touch(ctx context.Context, key []byte, ttl time.Duration, m Mutation) (KeyResult, error) {
-	query := url.Values{"ttl": {api.NoTTL}}
-	if ttl != 0 {
-		query.Set("ttl", ttl.String())
+	r := m.request(http.MethodPatch, key, ttl)
+	if ttl == 0 && m.Expires.IsZero() {
+		r.Query.Set("ttl", api.NoTTL)
 	}
-	answer, _, err := c.doAndReadBody(ctx, Request{Method: http.MethodPatch, Path: KeyPath(key), Query: query, Header: m.header()})
-	return answer, err
+	return c.mutateKey(ctx, r)
 }
 
 // DeletePrefix deletes the keys that begin with prefix, and returns their number. It calls progress with each number that
@@ -151,18 +163,18 @@ func (c *Client) Get(ctx context.Context, key []byte) (KeyResult, error) {
 	return a, nil
 }
 
-// doAndReadBody sends a request and reads the whole answer, up to maxProblemBytes.
-func (c *Client) doAndReadBody(ctx context.Context, r Request) (KeyResult, []byte, error) {
+// mutateKey sends a mutation and reads the whole answer.
+func (c *Client) mutateKey(ctx context.Context, r Request) (KeyResult, error) {
 	response, err := c.Do(ctx, r)
 	if err != nil {
-		return KeyResult{}, nil, err
+		return KeyResult{}, err
 	}
 	defer response.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxProblemBytes))
-	if err != nil {
-		return KeyResult{}, nil, fmt.Errorf("answer of %s: %w", response.Request.URL, err)
+	answer := keyResultOf(response)
+	if answer.Value, err = io.ReadAll(io.LimitReader(response.Body, client.MaxValueBytes)); err != nil {
+		return KeyResult{}, incompleteError(fmt.Sprintf("the key has changed, but the answer is incomplete: %v", err))
 	}
-	return keyResultOf(response), body, nil
+	return answer, nil
 }
 
 func keyResultOf(response *http.Response) KeyResult {

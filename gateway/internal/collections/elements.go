@@ -85,7 +85,7 @@ func (p *elementPage) requestedRange() (from, to int) {
 }
 
 func (p *elementPage) readFlat(key []byte, v *client.Value) error {
-	kind, ours := strings.CutPrefix(v.Attributes.ContentType, flatTypePrefix)
+	kind, ours := strings.CutPrefix(v.Attributes.ContentType, tree.CollectionTypePrefix)
 	width := textsPerFlatElement[kind]
 	if !ours || width == 0 {
 		return nil

@@ -34,7 +34,7 @@ func (m *memory) page(t *testing.T, key string, from, limit int) string {
 func (m *memory) putFlat(key, kind string, texts ...string) {
 	m.version++
 	m.values[key] = client.Value{Result: client.Result{Version: m.version}, Value: resp.AppendStrings(nil, texts),
-		Attributes: client.Attributes{ContentType: flatTypePrefix + kind}}
+		Attributes: client.Attributes{ContentType: tree.CollectionTypePrefix + kind}}
 }
 
 func TestElementsOfFlatCollections(t *testing.T) {

@@ -10,9 +10,6 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// flatTypePrefix begins the content type of a flat collection. The name of Redis's type follows.
-const flatTypePrefix = "application/vnd.kring."
-
 // flatten returns the flat form of the tree whose head is v, or a newer value of the key. If there is no flat form, it returns
 // the head with the tree's weight as its size, and an error that lacksFlatForm recognizes.
 func (s Store) flatten(ctx context.Context, key []byte, v client.Value) (client.Value, error) {
@@ -63,7 +60,7 @@ func (s Store) flattenOnce(ctx context.Context, key []byte, v *client.Value) err
 	case len(flat) > most:
 		return tooLarge
 	}
-	v.Value, v.Size, v.Attributes.ContentType = flat, uint64(len(flat)), flatTypePrefix+kind
+	v.Value, v.Size, v.Attributes.ContentType = flat, uint64(len(flat)), tree.CollectionTypePrefix+kind
 	return nil
 }
 

@@ -18,6 +18,8 @@ type Backend interface {
 	Delete(ctx context.Context, key []byte, options ...client.Option) (client.Result, error)
 	Incr(ctx context.Context, key []byte, delta int64, options ...client.Option) (int64, client.Result, error)
 	Touch(ctx context.Context, key []byte, ttl time.Duration, options ...client.Option) (client.Result, error)
+	GetAndDelete(ctx context.Context, key []byte, options ...client.Option) (client.Value, error)
+	GetAndTouch(ctx context.Context, key []byte, ttl time.Duration, options ...client.Option) (client.Value, error)
 	Atomic(ctx context.Context, ops []client.Op, options ...client.Option) ([]client.OpResult, error)
 	Scan(ctx context.Context, r client.Range) iter.Seq2[client.Item, error]
 	CountKeys(ctx context.Context, r client.Range) (uint64, error)

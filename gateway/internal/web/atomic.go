@@ -135,7 +135,9 @@ func (srv *Server) parseTransaction(r *http.Request, body []byte) (lines []uint6
 			listed = append(listed, len(ops))
 		}
 		lines = append(lines, number)
-		ops = append(ops, client.Op{Kind: op.kind, Key: op.key, Value: op.value, Delta: op.delta, Options: op.options})
+		ops = append(ops, client.Op{
+			Kind: op.clientKind(), Key: op.key, Value: op.value, Delta: op.delta, Options: op.options,
+		})
 	}
 	if len(ops) == 0 {
 		return nil, nil, nil, kverr.Newf(kverr.BadRequest, "the body is empty: send one JSON object on each line, such as %s", exampleLine)
@@ -191,6 +193,8 @@ func sendAtomic(x *exchange.Exchange, form answerOptions, lines []uint64, ops []
 				Key: ops[i].Key, Version: r.Version, Size: r.Size, Value: r.Value.Value, Attributes: r.Attributes,
 			}, true)
 			answer.Key = &key
+		case ops[i].Kind == client.OpIncr:
+			answer.Number = &r.Number
 		case ops[i].Kind == client.OpCheck:
 			answer.Version = 0
 		}

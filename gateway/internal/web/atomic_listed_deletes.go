@@ -85,6 +85,9 @@ func listedDeleteHash(ops []client.Op, listed []int) []byte {
 		h.writeAttributes(&asked.Attributes)
 		h.writeInt(asked.Attributes.Expires.UnixMilli())
 		h.writeInt(int64(asked.TTL))
+		if ops[i].Kind == client.OpIncr { // for other kinds, the hash must equal that of older gateways
+			h.writeInt(ops[i].Delta)
+		}
 	}
 	return h.hash.Sum(nil)
 }

@@ -269,6 +269,8 @@ func (b *batch) taskOf(
 		return task
 	case op.kind == client.OpCheck:
 		err = kverr.New(kverr.BadRequest, "check is for ?atomic=true only")
+	case op.returnsValue && b.quiet:
+		err = kverr.New(kverr.BadRequest, "quiet=true would drop the value that return_value asks for: leave out one")
 	case op.kind == client.OpDeletePrefix && b.idempotencyKey != "":
 		err = errPrefixOptions
 	default:
@@ -313,10 +315,11 @@ func (b *batch) awaitRate(ctx context.Context, first <-chan struct{}) bool {
 	}
 }
 
-// isSingleWrite reports whether the line is one write of the client. A part of a tree takes several.
+// isSingleWrite reports whether the line is one write of the client. A part of a tree takes several, and
+// a write that returns the value reads first.
 func (op *lineOp) isSingleWrite() bool {
 	isPart := len(op.options) > 0 && tree.IsPart(client.AskedBy(op.options...).Attributes.ContentType)
-	return op.kind != client.OpGet && op.kind != client.OpDeletePrefix && !isPart
+	return op.kind != client.OpGet && op.kind != client.OpDeletePrefix && !isPart && !op.returnsValue
 }
 
 // runLine runs a line. first is closed once all earlier lines are answered.
@@ -325,7 +328,7 @@ func (b *batch) runLine(ctx context.Context, number uint64, op *lineOp, first <-
 	if op.kind == client.OpGet {
 		answer = b.runGet(ctx, number, op, first)
 	} else {
-		answer = b.runWrite(ctx, number, op)
+		answer = b.runWrite(ctx, number, op, first)
 	}
 	if answer.err != nil && answer.err.Code == kverr.Canceled { // or the client has left, and reads no answer
 		return failedLine(number, errBatchStopping, false)
@@ -334,10 +337,13 @@ func (b *batch) runLine(ctx context.Context, number uint64, op *lineOp, first <-
 }
 
 // runWrite keeps the order of a key's writes also across the retries of a batch with an idempotency key.
-func (b *batch) runWrite(ctx context.Context, number uint64, op *lineOp) batchAnswer {
+func (b *batch) runWrite(ctx context.Context, number uint64, op *lineOp, first <-chan struct{}) batchAnswer {
 	answer := inorder.Pipeline(ctx, func() batchAnswer {
 		if err := b.failures.Check(ctx, op.key, number); err != nil {
 			return failedLine(number, err, false)
+		}
+		if op.returnsValue {
+			return b.runGet(ctx, number, op, first)
 		}
 		return b.admitAndRun(ctx, number, op)
 	})
@@ -351,20 +357,30 @@ func (b *batch) runWrite(ctx context.Context, number uint64, op *lineOp) batchAn
 	return answer
 }
 
-// runGet reads ahead if the gateway can spare the memory, and otherwise once first is closed.
+// runGet reads ahead if the gateway can spare the memory, and otherwise once first is closed. It also runs the writes
+// that return a value.
 func (b *batch) runGet(ctx context.Context, number uint64, op *lineOp, first <-chan struct{}) batchAnswer {
 	growStack(-1)
 	read := func(ctx context.Context) (batchAnswer, int, error) {
 		a := b.admitAndRun(ctx, number, op)
+		if op.returnsValue { // the write is applied, so it must not run again for lack of memory
+			return a, 0, nil
+		}
 		return a, core.ChargedBytes(len(a.value)), nil
+	}
+	hold := func(a batchAnswer, memory *core.MemoryCharge) batchAnswer {
+		if op.returnsValue {
+			memory.Add(core.ChargedBytes(len(a.value)))
+		}
+		a.charge = memory
+		return a
 	}
 	early := &core.MemoryCharge{Memory: b.readAheadMemory.Memory, Caller: b.admissionCaller}
 	answer, err := core.TryReadMetered(ctx, early, read)
 	b.readAheadMemory.Add(early.Used())
 	early.Close()
 	if err == nil {
-		answer.charge = &b.readAheadMemory
-		return answer
+		return hold(answer, &b.readAheadMemory)
 	}
 	select {
 	case <-first:
@@ -379,8 +395,7 @@ func (b *batch) runGet(ctx context.Context, number uint64, op *lineOp, first <-c
 	if err != nil {
 		return failedLine(number, kverr.As(err), true)
 	}
-	answer.charge = memory
-	return answer
+	return hold(answer, memory)
 }
 
 // growStack gives the new goroutine of a line the 16 KiB of stack that a read needs. Go would otherwise copy the stack
@@ -435,10 +450,20 @@ func (b *batch) runOp(ctx context.Context, number uint64, op *lineOp) batchAnswe
 	kv := b.server.core.Client
 	answer := api.BatchAnswer{Line: number}
 	var result client.Result
+	var value client.Value
 	var err error
-	switch op.kind {
+	switch op.clientKind() {
 	case client.OpGet:
-		return b.get(ctx, number, op.key)
+		if value, err = b.server.store.Get(ctx, op.key); err != nil {
+			return failedLine(number, kverr.As(err), true)
+		}
+		return valueAnswer(number, op.key, &value)
+	case client.OpGetAndDelete:
+		value, err = kv.GetAndDelete(ctx, op.key, op.options...)
+		result = value.Result
+	case client.OpGetAndTouch:
+		value, err = kv.GetAndTouch(ctx, op.key, op.ttl, op.options...)
+		result = value.Result
 	case client.OpDelete:
 		result, err = kv.Delete(ctx, op.key, op.options...)
 		if op.allowAbsent && kverr.CodeOf(err) == kverr.PreconditionFailed && kverr.As(err).Version == 0 {
@@ -467,15 +492,15 @@ func (b *batch) runOp(ctx context.Context, number uint64, op *lineOp) batchAnswe
 		line.Replayed = result.Replayed
 		return batchAnswer{text: encodeLine(line), err: e}
 	}
+	if op.returnsValue {
+		return valueAnswer(number, op.key, &value)
+	}
 	return batchAnswer{text: encodeLine(&answer)}
 }
 
-func (b *batch) get(ctx context.Context, number uint64, key []byte) batchAnswer {
-	v, err := b.server.store.Get(ctx, key)
-	if err != nil {
-		return failedLine(number, kverr.As(err), true)
-	}
+func valueAnswer(number uint64, key []byte, v *client.Value) batchAnswer {
 	item := client.Item{Key: key, Version: v.Version, Size: uint64(len(v.Value)), Value: v.Value, Attributes: v.Attributes}
-	answer := api.BatchAnswer{Line: number, Version: v.Version, Key: new(viewKeyWithPlaceholder(item, true))}
+	answer := api.BatchAnswer{Line: number, Version: v.Version, Replayed: v.Replayed}
+	answer.Key = new(viewKeyWithPlaceholder(item, true))
 	return batchAnswer{text: encodeLine(&answer), value: v.Value}
 }

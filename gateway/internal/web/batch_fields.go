@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -35,6 +36,10 @@ var lineFields = []struct {
 	{func(l *api.BatchLine) bool { return l.Prefix != "" || l.PrefixBase64 != "" }, onPrefix, false, "prefix is for delete_prefix only"},
 	{hasValue, onPut | onGet, true, "value is for put only"},
 	{func(l *api.BatchLine) bool { return l.By != nil && *l.By != 0 }, onIncr | onGet, false, "by is for incr only"},
+	{
+		func(l *api.BatchLine) bool { return l.ReturnValue },
+		onGet | onDelete | onTouch, false, "return_value is for delete and touch",
+	},
 	{hasTTL, onPut | onIncr | onTouch, false, "ttl is for put, incr and touch"},
 	{
 		func(l *api.BatchLine) bool { return l.IfVersion != nil || l.IfExists || l.IfAbsent },
@@ -76,20 +81,30 @@ func checkFields(kind client.OpKind, line *api.BatchLine) error {
 // minExpiryTolerance, which covers the way of the request.
 const minExpiryTolerance = 2 * time.Second
 
-// checkExpires refuses a write whose key would get another expiry than expires. setTTL must have run.
-func (op *lineOp) checkExpires(line *api.BatchLine) error {
+// setExpires sets the time of expiry of a write without a TTL. It refuses a line whose ttl contradicts expires. setTTL
+// must have run.
+func (op *lineOp) setExpires(line *api.BatchLine) error {
+	isPermanentTouch := op.kind == client.OpTouch && strings.EqualFold(ttlText(line), api.NoTTL)
 	switch {
-	case line.Expires == nil || line.Expires.IsZero() || isFromListing(line) || (onPut|onIncr|onTouch)&(1<<op.kind) == 0:
+	case !hasExpires(line) || (onPut|onIncr|onTouch)&(1<<op.kind) == 0:
+		return nil
+	case op.kind == client.OpIncr && line.Version != 0 && line.IfVersion == nil: // it cannot create the key
+		return nil
+	case op.ttl == 0 && !isPermanentTouch: // for other writes, ttl "none" only exempts from a default TTL
+		op.options = append(op.options, client.ExpiresAt(*line.Expires))
+		if op.kind == client.OpPut { // an import must accept any time that a key has had
+			return nil
+		}
+		return exchange.CheckExpires(*line.Expires)
+	case isFromListing(line):
 		return nil
 	case op.ttl > 0 && (time.Until(*line.Expires)-op.ttl).Abs() <= max(op.ttl/100, minExpiryTolerance):
 		return nil
-	case op.kind != client.OpPut:
-		return kverr.New(kverr.BadRequest, "expires is for put only; incr and touch take ttl")
-	case op.ttl > 0:
-		return kverr.New(kverr.BadRequest, "ttl and expires differ: give one, not both")
 	}
-	return nil
+	return kverr.New(kverr.BadRequest, "ttl and expires differ: give one, not both")
 }
+
+func hasExpires(l *api.BatchLine) bool { return l.Expires != nil && !l.Expires.IsZero() }
 
 // endsListing reports whether a line is the summary of a listing. A script may have edited it like all other lines. It then has an op
 // without a key, or a key without an op and a value.

@@ -95,9 +95,21 @@ type lineOp struct {
 	authorized bool // the sender's rights have been checked
 
 	countedAgainstRate bool // the line has had its turn within the token's rate
+	returnsValue       bool // a delete or a touch answers like a get
 
 	condition   client.Condition // also in options
 	allowAbsent bool             // the delete of a listed key also succeeds if the key is absent
+}
+
+// clientKind returns the operation of the client that runs the line.
+func (op *lineOp) clientKind() client.OpKind {
+	switch {
+	case !op.returnsValue:
+		return op.kind
+	case op.kind == client.OpDelete:
+		return client.OpGetAndDelete
+	}
+	return client.OpGetAndTouch
 }
 
 var opKinds = map[string]client.OpKind{
@@ -157,12 +169,12 @@ func parseLine(text []byte, r *http.Request, limits *core.Limits) (*lineOp, erro
 	if err := checkFields(kind, line); err != nil {
 		return nil, err
 	}
-	op := &lineOp{kind: kind, delta: 1}
+	op := &lineOp{kind: kind, delta: 1, returnsValue: line.ReturnValue && kind != client.OpGet}
 	var err error
 	if op.key, err = lineTarget(kind, line); err != nil {
 		return nil, err
 	}
-	err = cmp.Or(op.setValue(line), op.setTTL(line), op.checkExpires(line), op.setAttributes(line, r.Header))
+	err = cmp.Or(op.setValue(line), op.setTTL(line), op.setExpires(line), op.setAttributes(line, r.Header))
 	if err != nil {
 		return nil, err
 	}
@@ -173,6 +185,9 @@ func parseLine(text []byte, r *http.Request, limits *core.Limits) (*lineOp, erro
 		op.delta = *line.By
 	}
 	op.setCondition(line)
+	if op.returnsValue && !op.condition.IsZero() {
+		return nil, errReturnIfCondition
+	}
 	return op, op.checkHeaders(r)
 }
 
@@ -235,7 +250,7 @@ func (op *lineOp) setValue(line *api.BatchLine) error {
 	return nil
 }
 
-// setAttributes sets the attributes of a put. setTTL must have run.
+// setAttributes sets the attributes of a put.
 func (op *lineOp) setAttributes(line *api.BatchLine, h http.Header) error {
 	if op.kind != client.OpPut {
 		return nil
@@ -253,10 +268,7 @@ func (op *lineOp) setAttributes(line *api.BatchLine, h http.Header) error {
 		return kverr.Newf(kverr.BadRequest, "content_type, content_encoding and meta have %d bytes together: at most %d are kept",
 			size, MaxAttributeBytes)
 	}
-	if line.Expires != nil && op.ttl == 0 { // ttl "none" only exempts from a default TTL
-		a.Expires = *line.Expires
-	}
-	if size > 0 || !a.Expires.IsZero() {
+	if size > 0 {
 		op.options = append(op.options, client.WithAttributes(a))
 	}
 	return nil
@@ -294,6 +306,8 @@ func ttlText(line *api.BatchLine) string { return strings.Trim(string(line.TTL),
 func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 	text := ttlText(line)
 	switch {
+	case op.kind == client.OpTouch && hasExpires(line) && (!isPresent(line.TTL) || text == ""):
+		return nil
 	case op.kind == client.OpTouch:
 		op.ttl, err = exchange.ParseNewTTL(text)
 		return err

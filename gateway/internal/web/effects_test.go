@@ -42,7 +42,7 @@ var fieldSamples = map[string]any{
 	"key": "k2", "key_base64": "azI", "prefix": "k2", "prefix_base64": "azI", "value": "7", "value_base64": "Nw",
 	"content_type": "text/plain", "content_encoding": "gzip", "meta": map[string]string{"a": "b"}, "meta_base64": map[string]string{"a": "_w"},
 	"ttl": "5m", "expires": "2099-01-01T00:00:00Z", "by": 5, "if_version": 99, "if_exists": true, "if_absent": true,
-	"version": 99, "bytes": 1, "complete": true, "keys": 2,
+	"version": 99, "bytes": 1, "complete": true, "keys": 2, "return_value": true,
 }
 
 func TestEachFieldOfALineHasItsEffectOrIsRefused(t *testing.T) {
@@ -51,9 +51,12 @@ func TestEachFieldOfALineHasItsEffectOrIsRefused(t *testing.T) {
 	h := start(t)
 	for _, test := range []struct{ line, queries, idle string }{
 		{`{"op":"put","value":"5"}`, "?atomic=false ?atomic=true", "version bytes keys"},
-		{`{"op":"get"}`, "?atomic=false ?atomic=true", attributes + "expires version bytes keys value value_base64 by"},
+		{
+			`{"op":"get"}`, "?atomic=false ?atomic=true",
+			attributes + "expires version bytes keys value value_base64 by return_value",
+		},
 		{`{"op":"delete"}`, "?atomic=false ?atomic=true", attributes + "expires bytes keys"},
-		{`{"op":"incr"}`, "?atomic=false", "bytes keys"},
+		{`{"op":"incr"}`, "?atomic=false ?atomic=true", "bytes keys"},
 		{`{"op":"touch","ttl":"1h"}`, "?atomic=false", "bytes keys"},
 		{`{"op":"check","if_exists":true}`, "?atomic=true", attributes + "expires bytes keys if_exists"},
 		{`{"op":"delete_prefix","prefix":"k"}`, "?atomic=false", attributes + "expires bytes keys"},
@@ -119,7 +122,8 @@ func TestFieldsThatContradictEachOther(t *testing.T) {
 // The samples of the parameters and headers of all data routes. Those for time limits only show with a slow cluster.
 var (
 	parameterSamples = strings.Fields(`ttl=5m incr=3 ID=x consistency=any wait=x prefix=k2 prefix_base64=azI start=k2 start_base64=azI end=k2
-		end_base64=azI reverse=true limit=1 cursor=x values=true count=true summary=true atomic=x quiet=true key=k2 key_base64=azI from=x initial=true since=x`)
+		end_base64=azI reverse=true limit=1 cursor=x values=true count=true summary=true atomic=x quiet=true key=k2
+		key_base64=azI from=x initial=true since=x expires=2099-01-01T00:00:00Z return_value=true`)
 	headerSamples = []string{
 		`If-Match: "99"`, "If-None-Match: *", "Idempotency-Key: x", "Kring-Meta-A: b", "Kring-TTL: 5", "Content-Type: text/plain",
 		"Content-Encoding: gzip", "Content-Range: bytes 0-0/2", "Range: bytes=0-0", "Request-Timeout: x",

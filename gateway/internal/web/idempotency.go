@@ -12,7 +12,7 @@ import (
 )
 
 // addIdempotencyKey adds the request's Idempotency-Key, if there is one, and a hash of the request. The cluster remembers the
-// mutation under both. The hash covers the method, the conditions and what rest adds. It leaves out the key in the
+// mutation under both. The hash covers the method, the options and what rest adds. It leaves out the key in the
 // path, because the Go client keeps the Idempotency-Keys of different keys apart.
 func (m *mutation) addIdempotencyKey(r *http.Request, rest func(*fingerprint)) {
 	lines := r.Header["Idempotency-Key"]
@@ -23,6 +23,10 @@ func (m *mutation) addIdempotencyKey(r *http.Request, rest func(*fingerprint)) {
 	h.writeString(r.Method)
 	h.writeCondition(&m.conditions)
 	rest(h)
+	if m.returnsValue || !m.expires.IsZero() { // without them, the hash must equal that of older gateways
+		h.writeBool(m.returnsValue)
+		h.writeInt(m.expires.UnixMilli())
+	}
 	m.options = append(m.options, client.IdempotencyKey(lines[0], h.hash.Sum(nil)))
 }
 

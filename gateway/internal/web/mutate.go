@@ -19,7 +19,7 @@ import (
 // putKey serves PUT, and POST with a value. It checks everything else before it reads the body. The request's timeout
 // starts after the body has arrived, because the body has a deadline of its own.
 func (srv *Server) putKey(x *exchange.Exchange, r *http.Request) error {
-	m, err := parseMutation(x, r, "ttl", lockParameter)
+	m, err := parseMutation(x, r, "ttl", "expires", lockParameter)
 	if err != nil {
 		return err
 	}
@@ -70,9 +70,10 @@ func (srv *Server) storeValue(ctx context.Context, x *exchange.Exchange, m *muta
 	return nil
 }
 
-// deleteKey serves DELETE. The answer does not say whether the key existed, so a repeated DELETE gets the same answer.
+// deleteKey serves DELETE. Without return_value, the answer does not say whether the key existed, so a repeated
+// DELETE gets the same answer.
 func (srv *Server) deleteKey(x *exchange.Exchange, r *http.Request) error {
-	m, err := parseMutation(x, r)
+	m, err := parseMutation(x, r, returnValueParameter)
 	if err == nil {
 		err = cmp.Or(checkContentRange(r.Header, -1), x.RequireNoBody())
 	}
@@ -80,6 +81,11 @@ func (srv *Server) deleteKey(x *exchange.Exchange, r *http.Request) error {
 		return err
 	}
 	m.addIdempotencyKey(r, func(*fingerprint) {})
+	if m.returnsValue {
+		return srv.mutateAndReturn(x, &m, func(ctx context.Context) (client.Value, error) {
+			return srv.core.Client.GetAndDelete(ctx, m.key, m.options...)
+		})
+	}
 	return srv.mutate(x, &m, 1, func(ctx context.Context) error {
 		result, err := srv.core.Client.Delete(ctx, m.key, m.options...)
 		x.ClusterLatency = time.Since(x.Started)
@@ -98,7 +104,7 @@ func (srv *Server) postKey(x *exchange.Exchange, r *http.Request) error {
 	if !r.URL.Query().Has("incr") && x.HasBody() {
 		return srv.putKey(x, r)
 	}
-	m, err := parseMutation(x, r, "incr", "ttl")
+	m, err := parseMutation(x, r, "incr", "ttl", "expires")
 	if err == nil {
 		err = x.RequireNoBody()
 	}
@@ -143,6 +149,8 @@ type mutation struct {
 	options          []client.Option
 	timeout          time.Duration // 0: not set
 	withCurrentValue bool          // a 412 has the value
+	returnsValue     bool          // the answer has the value
+	expires          time.Time     // also in options; zero: not set
 }
 
 // mutate calls write in the request's turn.
@@ -163,7 +171,7 @@ func (srv *Server) mutate(x *exchange.Exchange, m *mutation, cost int, write fun
 	return srv.writeReportingCurrent(x, m.timeout, []keyCondition{c}, run)
 }
 
-// parseMutation parses the request except for its body and the values of parameters. These are the query parameters
+// parseMutation parses the request except for its body and the values of ttl= and incr=. parameters are those
 // that the method allows besides timeout= and current=.
 func parseMutation(x *exchange.Exchange, r *http.Request, parameters ...string) (m mutation, err error) {
 	if m.key, err = keyFromPath(r.URL); err != nil {
@@ -173,6 +181,9 @@ func parseMutation(x *exchange.Exchange, r *http.Request, parameters ...string) 
 		return m, err
 	}
 	if m.withCurrentValue, err = m.query.Bool("current"); err != nil {
+		return m, err
+	}
+	if m.returnsValue, err = m.query.Bool(returnValueParameter); err != nil {
 		return m, err
 	}
 	if err := exchange.CheckIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
@@ -188,7 +199,25 @@ func parseMutation(x *exchange.Exchange, r *http.Request, parameters ...string) 
 		m.conditions = condition
 		m.options = append(m.options, client.If(condition))
 	}
-	return m, nil
+	err = m.parseExpires()
+	return m, err
+}
+
+// parseExpires adds the option for expires=, if the query has that.
+func (m *mutation) parseExpires() (err error) {
+	text, given := m.query.Lookup("expires")
+	if !given {
+		return nil
+	}
+	if m.query.Has("ttl") {
+		return kverr.New(kverr.BadRequest, "ttl= and expires=: give one, not both")
+	}
+	// A query turns the plus sign of an offset into a space.
+	if m.expires, err = time.Parse(time.RFC3339, strings.ReplaceAll(text, " ", "+")); err != nil || m.expires.IsZero() {
+		return kverr.New(kverr.BadRequest, "expires= must be a time of RFC 3339, such as 2030-01-31T18:00:00Z")
+	}
+	m.options = append(m.options, client.ExpiresAt(m.expires))
+	return exchange.CheckExpires(m.expires)
 }
 
 // ttl returns the duration in ttl=, or 0 if there is none. ttl=none also adds the option that exempts the write from a

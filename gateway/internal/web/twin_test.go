@@ -11,7 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/webtest"
+	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/counter"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -156,7 +159,7 @@ func (t *twin) Incr(ctx context.Context, key []byte, delta int64, options ...cli
 			}
 		}
 		if old.Version == 0 {
-			old.TTL = asked.TTL
+			old.TTL, old.Attributes.Expires = asked.TTL, asked.Attributes.Expires
 		}
 		number += delta
 		r.Version = t.next()
@@ -168,16 +171,38 @@ func (t *twin) Incr(ctx context.Context, key []byte, delta int64, options ...cli
 }
 
 func (t *twin) Touch(ctx context.Context, key []byte, ttl time.Duration, options ...client.Option) (client.Result, error) {
-	_, r, err := t.mutate(ctx, "touch", key, options, func(_ *client.Asked, old client.Value, r *client.Result) (int64, error) {
+	touch := func(asked *client.Asked, old client.Value, r *client.Result) (int64, error) {
 		if old.Version == 0 {
 			return 0, client.ErrNotFound
 		}
 		r.Version = t.next()
-		old.Result, old.TTL = *r, ttl
+		old.Result, old.TTL, old.Attributes.Expires = *r, ttl, asked.Attributes.Expires
 		t.values[string(key)] = old
 		return 0, nil
-	})
+	}
+	_, r, err := t.mutate(ctx, "touch", key, options, touch)
 	return r, err
+}
+
+// GetAndDelete is neither atomic nor repeatable. The tests of package node cover the real call.
+func (t *twin) GetAndDelete(ctx context.Context, key []byte, options ...client.Option) (client.Value, error) {
+	v, err := t.Get(ctx, key)
+	if err == nil && !admission.ChargeBytes(ctx, len(v.Value)) {
+		return client.Value{}, core.ErrNoMemory
+	}
+	if err == nil {
+		_, err = t.Delete(ctx, key, options...)
+	}
+	return v, err
+}
+
+func (t *twin) GetAndTouch(
+	ctx context.Context, key []byte, ttl time.Duration, options ...client.Option,
+) (client.Value, error) {
+	if r, err := t.Touch(ctx, key, ttl, options...); err != nil {
+		return client.Value{Result: r}, err
+	}
+	return t.Get(ctx, key)
 }
 
 // DeletePrefix reports progress after each key.
@@ -254,7 +279,7 @@ func (t *twin) put(key, value string, a client.Attributes) uint64 {
 
 func kverrCodes() map[int32]string { return kringv1.ErrorCode_name }
 
-// Atomic implements Transactor. It knows puts, deletes, gets and checks.
+// Atomic implements Transactor. It knows puts, deletes, increments, gets and checks.
 func (t *twin) Atomic(ctx context.Context, ops []client.Op, options ...client.Option) ([]client.OpResult, error) {
 	if _, err := t.enter(ctx, "atomic", ops[0].Key); err != nil {
 		return nil, err
@@ -273,6 +298,9 @@ func (t *twin) Atomic(ctx context.Context, ops []client.Op, options ...client.Op
 	}
 	var failed error
 	for i, op := range ops {
+		if op.Kind > client.OpCheck {
+			return nil, kverr.New(kverr.BadRequest, "a transaction does not have this operation")
+		}
 		old := t.values[string(op.Key)]
 		out[i].Value = old
 		if asked := client.AskedBy(op.Options...); !asked.Condition.IsZero() {
@@ -308,6 +336,15 @@ func (t *twin) Atomic(ctx context.Context, ops []client.Op, options ...client.Op
 			t.values[string(op.Key)] = client.Value{Result: r, Value: op.Value, Size: uint64(len(op.Value)), Attributes: asked.Attributes, TTL: asked.TTL}
 		case client.OpDelete:
 			delete(t.values, string(op.Key))
+		case client.OpIncr:
+			v, asked := t.values[string(op.Key)], client.AskedBy(op.Options...)
+			if v.Version == 0 {
+				v.TTL, v.Attributes.Expires = asked.TTL, asked.Attributes.Expires
+			}
+			out[i].Number, _ = counter.Increment(v.Value, v.Version != 0, op.Delta)
+			v.Result, v.Value = r, strconv.AppendInt(nil, out[i].Number, 10)
+			v.Size = uint64(len(v.Value))
+			t.values[string(op.Key)] = v
 		default:
 		}
 	}

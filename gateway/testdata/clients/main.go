@@ -29,7 +29,7 @@ func main() {
 		key, value := base64.URLEncoding.EncodeToString([]byte(text)), "\x00\xff"+text
 		put := must(c.PutValueWithBodyWithResponse(ctx, key, nil, "application/octet-stream", strings.NewReader(value)))
 		equal(put.StatusCode(), 201)
-		touch := &TouchParams{Ttl: "1h", IfMatch: new(put.HTTPResponse.Header.Get("ETag"))}
+		touch := &TouchParams{Ttl: new("1h"), IfMatch: new(put.HTTPResponse.Header.Get("ETag"))}
 		equal(must(c.TouchWithResponse(ctx, key, touch)).StatusCode(), 204)
 		equal(must(c.TouchWithResponse(ctx, key, touch)).ApplicationproblemJSONDefault.Code, "precondition_failed")
 		equal(string(must(c.GetValueWithResponse(ctx, key, nil)).Body), value)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strconv"
 
 	"github.com/kringdb/kring/ring"
@@ -21,6 +22,7 @@ import (
 //	48 length of key, length of value   4 bytes each
 //	56 key
 //	   idempotency, only if its flag is set: key and hash, each 1 byte of length and the bytes
+//	   answer, only if its flag is set: 4 bytes of length and the bytes
 //	   run, only in the entries that have one (run.go)
 //	   attributes, each only if its flag is set:
 //	     content type, content encoding   2 bytes of length and the bytes
@@ -49,6 +51,8 @@ const (
 	MinIdempotencyHashBytes = 8
 	MaxIdempotencyHashBytes = 32
 	maxIdempotencyBytes     = 2 + MaxIdempotencyKeyBytes + MaxIdempotencyHashBytes
+	// MaxAnswerBytes has room for a value of 1 MiB with its attributes. An answer takes its room from the value.
+	MaxAnswerBytes = 1<<20 + 4*MaxAttributeBytes
 
 	// MaxEncodedBytes bounds an encoded entry.
 	MaxEncodedBytes = headerBytes + ring.MaxKeyBytes + maxIdempotencyBytes + MaxAttributeBytes + MaxValueBytes + crcBytes
@@ -64,6 +68,7 @@ const (
 	flagIsNumber
 	flagIdempotency
 	flagRenewal
+	flagAnswer
 	flagsKnown     = 1<<iota - 1
 	flagAttributes = flagContentType | flagContentEncoding | flagMetadata | flagExpires
 )
@@ -78,6 +83,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (e *Entry) Validate() error {
 	if e.Renewal && e.Op != OpPut {
 		return errors.New("entry: only a put can be a renewal")
+	}
+	if e.Idempotency.hasAnswer() && e.EncodedBytes() > MaxEncodedBytes {
+		return fmt.Errorf("entry: %d bytes with the answer, at most %d", e.EncodedBytes(), MaxEncodedBytes)
 	}
 	if e.Op.hasRun() {
 		return e.validateRun()
@@ -134,15 +142,23 @@ func (i *Idempotency) validate() error {
 	case len(i.Hash) < MinIdempotencyHashBytes || len(i.Hash) > MaxIdempotencyHashBytes:
 		return fmt.Errorf("entry: hash of %d bytes with an idempotency key, must be %d to %d",
 			len(i.Hash), MinIdempotencyHashBytes, MaxIdempotencyHashBytes)
+	case len(i.Answer) > MaxAnswerBytes:
+		return fmt.Errorf("entry: answer of %d bytes, at most %d", len(i.Answer), MaxAnswerBytes)
 	}
 	return nil
 }
+
+func (i *Idempotency) hasAnswer() bool { return i != nil && len(i.Answer) > 0 }
 
 func (i *Idempotency) encodedBytes() int {
 	if i == nil {
 		return 0
 	}
-	return 2 + len(i.Key) + len(i.Hash)
+	n := 2 + len(i.Key) + len(i.Hash)
+	if i.hasAnswer() {
+		n += 4 + len(i.Answer)
+	}
+	return n
 }
 
 func (i *Idempotency) appendTo(dst []byte) []byte {
@@ -150,19 +166,27 @@ func (i *Idempotency) appendTo(dst []byte) []byte {
 		return dst
 	}
 	dst = append(append(dst, byte(len(i.Key))), i.Key...)
-	return append(append(dst, byte(len(i.Hash))), i.Hash...)
+	dst = append(append(dst, byte(len(i.Hash))), i.Hash...)
+	if i.hasAnswer() {
+		dst = append(binary.LittleEndian.AppendUint32(dst, uint32(len(i.Answer))), i.Answer...)
+	}
+	return dst
 }
 
-// decodeIdempotency decodes the idempotency key and hash at the front of b, and returns the rest of b. The result
-// aliases b.
-func decodeIdempotency(b []byte) (*Idempotency, []byte, error) {
+// decodeIdempotency decodes the idempotency key, hash and answer at the front of b, and returns the rest of b. The
+// result aliases b.
+func decodeIdempotency(b []byte, flags uint16) (*Idempotency, []byte, error) {
 	d := decoder{b: b}
-	key := d.readBytes(int(d.byte()))
-	hash := d.readBytes(int(d.byte()))
+	i := new(Idempotency)
+	i.Key = slices.Clip(d.readBytes(int(d.byte())))
+	i.Hash = slices.Clip(d.readBytes(int(d.byte())))
+	if flags&flagAnswer != 0 {
+		i.Answer = slices.Clip(d.readBytes(int(min(d.uint32(), MaxEncodedBytes))))
+	}
 	if d.truncated {
 		return nil, nil, fmt.Errorf("%w: idempotency key cut short", ErrMalformed)
 	}
-	return &Idempotency{Key: key[:len(key):len(key)], Hash: hash[:len(hash):len(hash)]}, d.b, nil
+	return i, d.b, nil
 }
 
 // EncodedBytes returns the length of e's encoding.
@@ -188,6 +212,9 @@ func Encode(dst []byte, e *Entry) []byte {
 	}
 	if e.Idempotency != nil {
 		flags |= flagIdempotency
+	}
+	if e.Idempotency.hasAnswer() {
+		flags |= flagAnswer
 	}
 	if e.Renewal {
 		flags |= flagRenewal
@@ -258,9 +285,12 @@ func Decode(b []byte, e *Entry) error {
 	attributes := rest[keyBytes:split]
 	if flags&flagIdempotency != 0 {
 		var err error
-		if e.Idempotency, attributes, err = decodeIdempotency(attributes); err != nil {
+		if e.Idempotency, attributes, err = decodeIdempotency(attributes, flags); err != nil {
 			return err
 		}
+	}
+	if flags&flagAnswer != 0 && !e.Idempotency.hasAnswer() {
+		return fmt.Errorf("%w: an answer is announced and empty", ErrMalformed)
 	}
 	if e.Op.hasRun() {
 		var err error

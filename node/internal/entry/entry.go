@@ -39,6 +39,9 @@ func (id RequestID) IsZero() bool { return id == RequestID{} }
 type Idempotency struct {
 	Key  []byte // 1 to MaxIdempotencyKeyBytes
 	Hash []byte // hash of the whole request: MinIdempotencyHashBytes to MaxIdempotencyHashBytes
+	// Answer has at most MaxAnswerBytes, which nodes keep and replay without reading them. A client that has read
+	// before its write puts the result there, because a repeat could no longer read it.
+	Answer []byte
 }
 
 // AnswersKeptMillis is how long the answer to an idempotent request is kept, in milliseconds of hybrid time.

@@ -53,7 +53,7 @@ type Propose struct {
 	// OpPut without a value. An existing key keeps its attributes.
 	Increment bool
 	Delta     int64
-	// Touch logs the key's current value and attributes again, with the expiry of TTLMillis or without any. Entry must be
+	// Touch logs the key's current value and attributes again, with the expiry of TTLMillis or of Entry. Entry must be
 	// an OpPut without a value.
 	Touch bool
 	// TTLMillis is the time until the key expires. If it is 0, Entry.Attributes has the expiry. With Increment, it
@@ -125,6 +125,7 @@ type Kept struct {
 	Existed bool
 	Number  int64
 	Hash    []byte
+	Answer  []byte // see entry.Idempotency
 }
 
 // Read asks whether the caller may answer with a value that it has just read from the applied state. Step sets Result.
@@ -310,6 +311,7 @@ type Answer struct {
 	Committed uint64 // the partition's commit point, if this node is its primary
 	Forgotten bool   // set with OutcomeUnknown: a retry will not learn more
 	Replayed  bool   // this is the stored answer for the idempotency key
+	Kept      []byte // set with Replayed: Kept.Answer
 	TTLMillis uint64 // set for a Read with OK: time left until the key expires; 0: it does not expire
 	// Set for a Read with OK: unless it is nil, the caller answers with this state instead.
 	Read          *State

@@ -39,6 +39,7 @@ func (c *Core) replayIdempotent(p *partition, ev *Propose) (done bool, err error
 	if bytes.Equal(kept.Hash, i.Hash) {
 		a = Answer{
 			Token: ev.Token, Verdict: OK, Version: kept.Version, Existed: kept.Existed, Number: kept.Number, Replayed: true,
+			Kept: kept.Answer,
 		}
 	} else if isRefusal(kept.Hash) {
 		return c.replayRefusal(p, ev, 0, kept.Hash), nil

@@ -1,11 +1,13 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
 	"time"
 
+	"github.com/kringdb/kring/internal/counter"
 	"github.com/kringdb/kring/node/internal/entry"
 	"github.com/kringdb/kring/ring"
 )
@@ -230,36 +232,25 @@ func (p *partition) latestState(key []byte, read *State, withValue bool) (s Stat
 // resolveIncrement turns ev into a put of the sum of s's number and Delta, so that the log holds the result. It returns false
 // if s holds no number or the sum exceeds an int64. An existing key keeps its attributes, including its expiry.
 func (ev *Propose) resolveIncrement(s *State) bool {
-	n := int64(0)
-	if s.Exists {
-		var err error
-		if n, err = parseNumber(s.Value); err != nil {
-			return false
-		}
-		ev.Entry.Attributes, ev.TTLMillis = s.Attributes, 0
-	}
-	sum := n + ev.Delta
-	if (sum > n) != (ev.Delta > 0) && ev.Delta != 0 {
+	sum, ok := counter.Increment(s.Value, s.Exists, ev.Delta)
+	if !ok {
 		return false
+	}
+	if s.Exists {
+		ev.Entry.Attributes, ev.TTLMillis = s.Attributes, 0
 	}
 	ev.Entry.Value, ev.Entry.IsNumber = strconv.AppendInt(nil, sum, 10), true
 	return true
 }
 
 // resolveTouch turns ev into an ordinary put of s's value, so that readers of the log need no earlier state. It returns false if
-// the attributes would become too large.
+// the attributes or the entry would become too large.
 func (ev *Propose) resolveTouch(s *State) bool {
 	e := ev.Entry
+	expires := cmp.Or(ev.TTLMillis, e.Attributes.ExpiresMillis) // setExpiries replaces a duration with a time
 	e.Value, e.Attributes = s.Value, s.Attributes
-	e.Attributes.ExpiresMillis = ev.TTLMillis // setExpiries replaces the duration with a time
-	return e.Attributes.EncodedBytes() <= entry.MaxAttributeBytes
-}
-
-func parseNumber(b []byte) (int64, error) {
-	if len(b) > maxNumberBytes {
-		return 0, strconv.ErrRange
-	}
-	return strconv.ParseInt(string(b), 10, 64)
+	e.Attributes.ExpiresMillis = expires
+	return e.Attributes.EncodedBytes() <= entry.MaxAttributeBytes && e.EncodedBytes() <= entry.MaxEncodedBytes
 }
 
 // answerWithoutLogging answers a request that logs nothing. Answers show only committed state (rule 17). So the answer
@@ -327,6 +318,3 @@ func (c *Core) appendToLog(p *partition, t tailEntry) {
 	}
 	c.emitRecord(p, entry.Record{Kind: entry.RecordEntry, Seq: e.Seq, Epoch: e.Epoch, Payload: t.bytes})
 }
-
-// maxNumberBytes bounds the length of a number: a sign and 19 digits.
-const maxNumberBytes = 20

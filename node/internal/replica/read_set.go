@@ -66,7 +66,10 @@ func (ps pins) applyEntry(e *entry.Entry, millis uint64) {
 	if i := e.Idempotency; i != nil {
 		if k := ps[pinKey{string(i.Key), true}]; k != nil {
 			k.knownDetail = detailFull
-			k.storedAnswer = &Kept{Version: e.Seq, Millis: min(e.Millis(), millis), Existed: e.Existed, Number: e.Number(), Hash: i.Hash}
+			k.storedAnswer = &Kept{
+				Version: e.Seq, Millis: min(e.Millis(), millis), Existed: e.Existed, Number: e.Number(),
+				Hash: i.Hash, Answer: i.Answer,
+			}
 		}
 	}
 	if k := ps[pinKey{key: string(e.Key)}]; k != nil && e.Op.ChangesKey() {
@@ -230,7 +233,7 @@ func (s *readSet) load(wants []requiredPin) {
 func (s *readSet) finishLoad(read *keyRead) {
 	l := &s.c.loader
 	l.loadingKeys -= len(read.required)
-	if read.err == nil && read.bytes.Load() > 0 && l.loadedBytes >= maxLoadedBytes {
+	if read.err == nil && (read.bytes.Load() > 0 || read.answerBytes > 0) && l.loadedBytes >= maxLoadedBytes {
 		read.err = errTooManyLoads
 	}
 	if read.err != nil {
@@ -242,10 +245,11 @@ func (s *readSet) finishLoad(read *keyRead) {
 		}
 		if read.err == nil && w.knownDetail < w.detail && w.refs > 0 {
 			w.knownDetail, w.state = w.detail, read.states[i]
-			w.bytes, l.loadedBytes = w.bytes+len(w.state.Value), l.loadedBytes+len(w.state.Value)
+			bytes := len(w.state.Value)
 			if w.isIdempotencyKey {
-				w.storedAnswer = read.storedAnswer
+				w.storedAnswer, bytes = read.storedAnswer, read.answerBytes
 			}
+			w.bytes, l.loadedBytes = w.bytes+bytes, l.loadedBytes+bytes
 		}
 	}
 	if l.async && s.p.txnTable != nil {
@@ -300,6 +304,7 @@ type keyRead struct {
 
 	states       []State
 	storedAnswer *Kept
+	answerBytes  int
 	bytes        atomic.Int64
 	err          error
 }
@@ -325,6 +330,9 @@ func (r *keyRead) readOne(disk Disk, i int) (err error) {
 	w := r.required[i]
 	if w.isIdempotencyKey { // a request has at most one
 		r.storedAnswer, err = readStoredAnswer(disk, r.partition, []byte(w.key))
+		if r.storedAnswer != nil {
+			r.answerBytes = len(r.storedAnswer.Answer)
+		}
 		return err
 	}
 	r.states[i], err = disk.State(r.partition, []byte(w.key), w.detail == detailFull)

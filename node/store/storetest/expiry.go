@@ -91,6 +91,7 @@ func requireAnswer(t *testing.T, s store.Store, p ring.PartitionID, e *entry.Ent
 	require.True(t, ok)
 	require.Equal(t, store.Answer{
 		Version: e.Seq, Millis: e.Millis(), Existed: e.Existed, IsNumber: e.IsNumber, Number: e.Number(), Hash: e.Idempotency.Hash,
+		Value: e.Idempotency.Answer,
 	}, a)
 }
 
@@ -110,7 +111,7 @@ func testAnswers(t *testing.T, f Factory) {
 	a, b := idempotentPut(1, 1000, "a"), idempotentPut(2, 1500, "b")
 	b.Existed, b.IsNumber, b.Value = true, true, []byte("-7")
 	c := &entry.Entry{Seq: 3, Epoch: 1, HybridTime: 1600 << 16, Op: entry.OpDelete, Key: []byte("key-a"), Existed: true}
-	c.Idempotency = &entry.Idempotency{Key: []byte("c"), Hash: []byte("12345678")}
+	c.Idempotency = &entry.Idempotency{Key: []byte("c"), Hash: []byte("12345678"), Answer: []byte("what was read")}
 	s.Write(5, a, b, c)
 	for _, e := range []*entry.Entry{a, b, c} {
 		requireAnswer(t, s, 5, e)

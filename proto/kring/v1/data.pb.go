@@ -242,8 +242,8 @@ type Request struct {
 	Partition     uint32                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`                                       // the configuration the sender routed by
 	Key           []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`                                            // 1 to 4096 bytes
-	Value         []byte                 `protobuf:"bytes,6,opt,name=value,proto3" json:"value,omitempty"`                                        // put
-	Attributes    *Attributes            `protobuf:"bytes,7,opt,name=attributes,proto3" json:"attributes,omitempty"`                              // put; absent: none
+	Value         []byte                 `protobuf:"bytes,6,opt,name=value,proto3" json:"value,omitempty"`                                        // put. Other mutations with an idempotency key, from level 17: what a repeat gets as Response.value
+	Attributes    *Attributes            `protobuf:"bytes,7,opt,name=attributes,proto3" json:"attributes,omitempty"`                              // put; absent: none. increment, touch: only an expiry, in place of ttl_millis
 	RequestId     []byte                 `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`               // mutations: 16 bytes, the same for every attempt
 	Attempt       uint32                 `protobuf:"varint,9,opt,name=attempt,proto3" json:"attempt,omitempty"`                                   // mutations: rises with every repeat, from 1
 	Condition     *Condition             `protobuf:"bytes,10,opt,name=condition,proto3" json:"condition,omitempty"`                               // absent: unconditional

@@ -16,6 +16,9 @@ import (
 const delHelp = `Delete KEY. It is no error if KEY does not exist. With --if-version, the command deletes KEY only if it has that
 version (otherwise the exit code is 4).
 
+With --return-value, the command prints the value that it has deleted, and exits with 3 if KEY does not exist. Of many
+concurrent callers, exactly one gets the value. A repeat with the same --idempotency-key prints it again.
+
 With --prefix in place of KEY, the command deletes all keys that begin with the prefix, and prints their number.
 'kring ls PREFIX' shows them. Values that are written meanwhile survive. --timeout is then the longest time without
 progress. After exit code 5, run the command again to delete the rest.`
@@ -28,7 +31,8 @@ func newDel() *cobra.Command {
 		Aliases: []string{"delete"},
 		Short:   "Delete a key, or all keys with a prefix",
 		Long:    delHelp,
-		Example: "  kring del greeting\n  kring del greeting --if-version 7\n  kring del --prefix cache/",
+		Example: "  kring del greeting\n  kring del greeting --if-version 7\n  kring del reset/x7Zq --return-value\n" +
+			"  kring del --prefix cache/",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("prefix") {
 				return cli.RangeArgs(1, 1, "KEY")(cmd, args)
@@ -46,14 +50,15 @@ func newDel() *cobra.Command {
 				if m.IfVersion != nil && *m.IfVersion == 0 {
 					return nil, exit.Usagef("--if-version 0 means absent: there would be nothing to remove")
 				}
-				return func(ctx context.Context, c *rest.Client) (string, map[string]any, error) {
+				return func(ctx context.Context, c *rest.Client) (rest.KeyResult, string, map[string]any, error) {
 					answer, err := c.Delete(ctx, key, &m)
-					return "the key no longer exists" + replayedSuffix(&answer), mutationObject(key, &answer), err
+					return answer, "the key no longer exists" + replayedSuffix(&answer), nil, err
 				}, nil
 			})
 		},
 	}
 	flags.register(cmd, "remove only at this version")
+	flags.registerReturnValue(cmd)
 	cmd.Flags().StringVar(&prefix, "prefix", "", "delete all keys that begin with this")
 	config.CommandLineOnly(cmd.Flags().Lookup("prefix"))
 	return cmd
@@ -65,6 +70,8 @@ func delPrefix(cmd *cobra.Command, f *mutationFlags, argument string) error {
 		return exit.Usagef("--prefix is empty and would select every key: give one, such as cache/")
 	case cmd.Flags().Changed("if-version") || cmd.Flags().Changed("idempotency-key"):
 		return exit.Usagef("--if-version and --idempotency-key are for a single KEY, not for --prefix")
+	case f.returnValue:
+		return exit.Usagef("--return-value is for a single KEY, not for --prefix")
 	}
 	prefix, err := f.keys.Key(argument)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 )
 
 const incrHelp = `Add DELTA to the number under KEY, and print the result. DELTA defaults to 1. An absent KEY counts as 0. The command
-fails if the value is not an integer of 64 bits, or if the result would not fit. With --ttl, a new KEY expires after
-that time. An existing KEY keeps its expiry.
+fails if the value is not an integer of 64 bits, or if the result would not fit. With --ttl or --expires, a new KEY
+expires. An existing KEY keeps its expiry.
 
 Concurrent increments are all counted. With --if-version, the command changes KEY only if it has that version
 (otherwise the exit code is 4); 0 means that KEY must not exist. With --idempotency-key, repeats of the same command
@@ -47,11 +47,9 @@ func newIncr() *cobra.Command {
 				if err != nil {
 					return nil, err
 				}
-				return func(ctx context.Context, c *rest.Client) (string, map[string]any, error) {
+				return func(ctx context.Context, c *rest.Client) (rest.KeyResult, string, map[string]any, error) {
 					number, answer, err := c.Incr(ctx, key, delta, ttl, m)
-					object := mutationObject(key, &answer)
-					object["number"] = number
-					return strconv.FormatInt(number, 10), object, err
+					return answer, strconv.FormatInt(number, 10), map[string]any{"number": number}, err
 				}, nil
 			})
 		},
@@ -59,6 +57,7 @@ func newIncr() *cobra.Command {
 	flags.register(cmd, "add only if KEY is at this version; 0: only if absent")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "a new KEY expires after this time, such as 60s")
 	config.CommandLineOnly(cmd.Flags().Lookup("ttl"))
+	flags.registerExpires(cmd, "a new KEY")
 	return cmd
 }
 

@@ -1,14 +1,18 @@
 package keys
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
+	"maps"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -22,10 +26,15 @@ type mutationFlags struct {
 	format         string
 	ifVersion      uint64
 	idempotencyKey string
+	expires        string
+	returnValue    bool
 }
 
-// keyChange sends one change. It returns the result in both formats: as a line of text, and as a JSON object.
-type keyChange func(ctx context.Context, c *rest.Client) (text string, object map[string]any, err error)
+var errTwoExpiries = exit.Usagef("a TTL and --expires: give one of them")
+
+// keyChange sends one change. Besides the answer, it returns the result as a line of text, and the fields that it adds
+// to the JSON object.
+type keyChange func(ctx context.Context, c *rest.Client) (rest.KeyResult, string, map[string]any, error)
 
 // run is the frame of a command that changes a key. prepare checks the command's own arguments. It runs before --timeout
 // begins, because it may wait for standard input.
@@ -43,12 +52,32 @@ func (f *mutationFlags) run(cmd *cobra.Command, argument string, prepare func(ke
 		return err
 	}
 	return f.client.Call(cmd, func(ctx context.Context, c *rest.Client) error {
-		text, object, err := change(ctx, c)
-		if err != nil {
+		answer, text, object, err := change(ctx, c)
+		switch {
+		case err != nil:
 			return err
+		case f.returnValue:
+			return f.printReturnedValue(cmd, key, answer)
 		}
-		return f.print(cmd, text, object)
+		all := mutationObject(key, &answer)
+		maps.Copy(all, object)
+		return f.print(cmd, text, all)
 	})
+}
+
+// printReturnedValue prints a value as get does. The value may no longer exist, so a terminal gets one that is not text
+// as JSON instead of a refusal.
+func (f *mutationFlags) printReturnedValue(cmd *cobra.Command, key []byte, answer rest.KeyResult) error {
+	out := cmd.OutOrStdout()
+	answer.Body = io.NopCloser(bytes.NewReader(answer.Value))
+	switch terminal := cli.IsTerminal(out); {
+	case f.format == output.JSON || terminal && !isText(answer.Value):
+		return printValue(out, key, answer)
+	case terminal:
+		return showValue(out, answer.Body)
+	}
+	_, err := out.Write(answer.Value)
+	return err
 }
 
 func (f *mutationFlags) print(cmd *cobra.Command, text string, object map[string]any) error {
@@ -67,12 +96,31 @@ func (f *mutationFlags) register(cmd *cobra.Command, ifVersion string) {
 	cmd.Flags().StringVar(&f.idempotencyKey, "idempotency-key", "", "apply repeats with this key, such as a UUID, exactly once")
 }
 
-func (f *mutationFlags) mutation(cmd *cobra.Command) (rest.Mutation, error) {
-	m := rest.Mutation{IdempotencyKey: f.idempotencyKey}
+func (f *mutationFlags) registerExpires(cmd *cobra.Command, subject string) {
+	cmd.Flags().StringVar(&f.expires, "expires", "", subject+" expires at this time, such as 2030-01-31T18:00:00Z")
+	config.CommandLineOnly(cmd.Flags().Lookup("expires"))
+}
+
+func (f *mutationFlags) registerReturnValue(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.returnValue, "return-value", false, "print the value, which is read in the same atomic step")
+	config.CommandLineOnly(cmd.Flags().Lookup("return-value"))
+}
+
+func (f *mutationFlags) mutation(cmd *cobra.Command) (m rest.Mutation, err error) {
+	m = rest.Mutation{IdempotencyKey: f.idempotencyKey, ReturnValue: f.returnValue}
+	if cmd.Flags().Changed("expires") {
+		if m.Expires, err = time.Parse(time.RFC3339, f.expires); err != nil || m.Expires.IsZero() {
+			return m, exit.Usagef("--expires %q: give a time with its zone, such as 2030-01-31T18:00:00Z", f.expires)
+		}
+	}
 	if cmd.Flags().Changed("if-version") {
 		m.IfVersion = &f.ifVersion
 	}
 	switch {
+	case cmd.Flags().Changed("expires") && cmd.Flags().Changed("ttl"):
+		return m, errTwoExpiries
+	case f.returnValue && m.IfVersion != nil:
+		return m, exit.Usagef("--return-value and --if-version: give one of them")
 	case cmd.Flags().Changed("idempotency-key") && f.idempotencyKey == "":
 		return m, exit.Usagef("--idempotency-key is empty: give something that no other change has, such as a UUID")
 	case len(f.idempotencyKey) > client.MaxIdempotencyKeyBytes:

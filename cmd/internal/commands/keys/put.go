@@ -21,7 +21,7 @@ const putHelp = `Store VALUE under KEY, and print its version. Without VALUE, or
 input, unchanged. It returns once every in-sync copy has the value on disk.
 
 With --if-version, the command stores the value only if KEY has that version (otherwise the exit code is 4); 0 means
-that KEY must not exist. With --ttl, the value expires after that time.
+that KEY must not exist. With --ttl or --expires, the value expires.
 
 With --idempotency-key, repeats of the same command within 10 minutes are applied exactly once, and print the first
 result. After exit code 5, run the command again with the same key.`
@@ -61,14 +61,13 @@ func newPut() *cobra.Command {
 				if err != nil {
 					return nil, err
 				}
-				return func(ctx context.Context, c *rest.Client) (string, map[string]any, error) {
+				return func(ctx context.Context, c *rest.Client) (rest.KeyResult, string, map[string]any, error) {
 					answer, err := c.Put(ctx, key, value, rest.PutOptions{Mutation: m, ContentType: contentType, TTL: ttl})
-					text, object := "replaced", mutationObject(key, &answer)
-					object["created"] = answer.Created
+					text := "replaced"
 					if answer.Created {
 						text = "created"
 					}
-					return withVersion(text, &answer), object, err
+					return answer, withVersion(text, &answer), map[string]any{"created": answer.Created}, err
 				}, nil
 			})
 		},
@@ -76,6 +75,7 @@ func newPut() *cobra.Command {
 	flags.register(cmd, "store only if KEY is at this version; 0: only if absent")
 	cmd.Flags().BoolVar(&absent, "if-absent", false, "store only if KEY does not exist")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "the value expires after this time, such as 30s, 5m or 1d")
+	flags.registerExpires(cmd, "the value")
 	cmd.Flags().StringVar(&contentType, "content-type", "", "content type, stored with the value")
 	return cmd
 }

@@ -27,6 +27,7 @@ var txnHelp = fmt.Sprintf(`Change several keys at once: either all of the operat
 
   put KEY VALUE        store VALUE
   delete KEY           delete KEY
+  incr KEY DELTA       add DELTA to the number under KEY, and print the sum
   check KEY VERSION    only if KEY has this version; 0: only if it is absent
   get KEY              read KEY; not together with the others
 
@@ -94,7 +95,10 @@ func transactionLines(in io.Reader, stderr io.Writer, file string, args []string
 }
 
 // operationForms are the operations on the command line.
-var operationForms = map[string]string{"get": "get KEY", "delete": "delete KEY", "put": "put KEY VALUE", "check": "check KEY VERSION"}
+var operationForms = map[string]string{
+	"get": "get KEY", "delete": "delete KEY", "put": "put KEY VALUE", "incr": "incr KEY DELTA",
+	"check": "check KEY VERSION",
+}
 
 // operationLines encodes operations from the command line. A check of a key that is also written becomes a condition of
 // that write, because a transaction names each key once.
@@ -110,7 +114,8 @@ func operationLines(args []string) ([]byte, error) {
 		words := len(strings.Fields(form))
 		switch {
 		case !known:
-			return nil, exit.Usagef("%q is no operation: use put KEY VALUE, delete KEY, check KEY VERSION or get KEY", op)
+			return nil, exit.Usagef("%q is no operation: use put KEY VALUE, delete KEY, incr KEY DELTA, "+
+				"check KEY VERSION or get KEY", op)
 		case len(args) < words:
 			return nil, exit.Usagef("the last operation is incomplete: write %s", form)
 		}
@@ -127,6 +132,12 @@ func operationLines(args []string) ([]byte, error) {
 				}
 				line.Value = value
 			}
+		case "incr":
+			delta, err := parseDelta(args[2:3])
+			if err != nil {
+				return nil, err
+			}
+			line.By = &delta
 		case "check":
 			version, err := strconv.ParseUint(args[2], 10, 64)
 			if err != nil {
@@ -196,6 +207,11 @@ func printTransaction(w io.Writer, request []byte, answers []api.BatchAnswer, fo
 			}
 		case a.Version != 0, a.Line-1 < uint64(len(lines)) && isWriteLine(lines[a.Line-1]):
 			changed, version = changed+1, a.Version
+		}
+		if a.Number != nil {
+			if _, err := fmt.Fprintf(w, "line %d: %d\n", a.Line, *a.Number); err != nil {
+				return err
+			}
 		}
 		if a.Replayed {
 			note = " (by an earlier run with this idempotency key)"

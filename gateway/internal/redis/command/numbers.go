@@ -5,6 +5,8 @@ import (
 	"math/big"
 	"strconv"
 	"strings"
+
+	"github.com/kringdb/kring/internal/counter"
 )
 
 // parseFloat accepts decimal and hexadecimal numbers and infinities. It refuses NaN, and numbers that a float64 cannot hold.
@@ -26,8 +28,8 @@ func parseBound(s string) (float64, bool) {
 }
 
 func addInts(a, b int64) int64 {
-	sum := a + b
-	require((sum > a) == (b > 0), errOverflow)
+	sum, ok := counter.Add(a, b)
+	require(ok, errOverflow)
 	return sum
 }
 

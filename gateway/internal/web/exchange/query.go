@@ -183,6 +183,14 @@ func ParseNewTTL(s string) (time.Duration, error) {
 	return ttl, nil
 }
 
+// CheckExpires refuses a time of expiry that lies further ahead than a TTL may reach.
+func CheckExpires(t time.Time) error {
+	if time.Until(t) > core.MaxTTL {
+		return kverr.New(kverr.BadRequest, `expires is more than 100 years ahead: give an earlier time, or ttl "none"`)
+	}
+	return nil
+}
+
 // CheckIdempotencyKey refuses an Idempotency-Key that the cluster would refuse, before the gateway reads the body.
 func CheckIdempotencyKey(lines []string) error {
 	switch {
