@@ -38,7 +38,7 @@ Measure
   bench             the standard workloads, in about 5 minutes (ROUNDS=)
   build-measure     build bin/kring-measure, which has the benchmarks for developers
   bench-micro       the micro-benchmarks (BENCH=)
-  bench-compare     compare Kring with etcd, NATS and the Redis in PATH (ROUNDS=)
+  bench-compare     compare Kring with etcd, NATS and the Consul and Redis in PATH (ROUNDS=)
   bench-peers       build etcd, NATS and their load generator; bench-peers-test tests them
 
 Generate
@@ -211,13 +211,13 @@ bench-peers:
 	cd $(PEERS) && $(GO) build -o $(BIN)/peers/kring-bench-peer .
 	cd $(PEERS)/servers/etcd && $(GO) build -o $(BIN)/peers/etcd go.etcd.io/etcd/server/v3
 	cd $(PEERS)/servers/nats && $(GO) build -o $(BIN)/peers/nats-server github.com/nats-io/nats-server/v2
-	-@$(BIN)/peers/kring-bench-peer check --binaries $(BIN)/peers etcd redis nats
+	-@$(BIN)/peers/kring-bench-peer check --binaries $(BIN)/peers etcd consul redis nats
 
 bench-peers-test: build-measure bench-peers
 	cd $(PEERS) && KRINGTEST_BINARIES=$(BIN) $(GO) test -count=1 -timeout 20m $(TEST_FLAGS) ./...
 
 bench-compare: build-measure bench-peers
-	$(BIN)/kring-measure compare --peers etcd,redis,nats --rounds $(ROUNDS) --json $(BIN)/compare.json
+	$(BIN)/kring-measure compare --peers etcd,consul,redis,nats --rounds $(ROUNDS) --json $(BIN)/compare.json
 
 # --- Packages -------------------------------------------------------------------------------------------------------
 

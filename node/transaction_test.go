@@ -91,7 +91,7 @@ func TestTransactionsThatAreRefused(t *testing.T) {
 		kverr.KeyTooLong:    {{{Key: make([]byte, ring.MaxKeyBytes+1)}}},
 		kverr.BadRequest: {
 			{}, make([]client.Op, client.MaxAtomicOps+1), {{}}, {{Key: a}, {Key: a}}, {{Key: a}, {Kind: client.OpGet, Key: b}},
-			{{Kind: client.OpCheck, Key: a}}, {{Kind: client.OpIncr, Key: a, Delta: 1}},
+			{{Kind: client.OpCheck, Key: a}}, {{Kind: client.OpGetAndTouch, Key: a}},
 			{{Key: a, Options: []client.Option{client.Once("x")}}}, {{Key: a, Options: []client.Option{client.TTL(-1)}}},
 			{{Kind: client.OpGet, Key: a, Options: []client.Option{client.IfVersion(1)}}},
 		},

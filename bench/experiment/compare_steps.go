@@ -67,7 +67,10 @@ const (
 	WideHot      = "wide-hot"      // one caller writes 1,024 keys at a time, while 64 callers write 10 of them
 )
 
-var largeValueSteps = []string{Put4K, Put16K, Put256K, Get256K}
+var (
+	largeValueSteps = []string{Put4K, Put16K, Put256K, Get256K}
+	restSteps       = append([]string{Put64, Get64, Page, List, prefix64, Transfer64}, largeValueSteps...)
+)
 
 // referenceSystem is the system whose peak rates determine the rates of open loops.
 const referenceSystem = "etcd"
@@ -127,6 +130,8 @@ const (
 	BaselineServers = "kring-baseline-servers" // the servers of another build, for steps that it does not know
 	Handler         = "handler"                // net/http and chi, without a store
 	Etcd            = referenceSystem
+	EtcdREST        = "etcd-rest"      // etcd through its JSON gateway
+	Consul          = "consul"         // Consul's KV store over HTTP, with consistent reads
 	NATS            = "nats"           // NATS with a sync of every message
 	NATSDefaults    = "nats-defaults"  // NATS with default settings
 	Redis           = "redis"          // Redis with the safest settings
@@ -139,6 +144,8 @@ var systems = []System{
 	{Name: Etcd, Peer: Etcd, Steps: append(
 		[]string{Put64, Put256, Get64, PutHalf, GetHalf, Page, List, prefix64, WatchDelay, Watch, WatchShared, Pair1, Transfer64, TransferHot},
 		largeValueSteps...)},
+	{Name: EtcdREST, Peer: Etcd, Steps: restSteps},
+	{Name: Consul, Peer: Consul, Steps: []string{Put64, Get64, prefix64, Transfer64, Put16K}},
 	{Name: Redis, Peer: Redis, Steps: []string{Put64, Put256, Get64, A64, B64, Page, List}},
 	{Name: RedisDefaults, Peer: Redis, Steps: []string{Put64, Get64, A64, B64}},
 	{Name: NATS, Peer: NATS, Steps: []string{Put64, Put256, Get64}},
@@ -147,12 +154,12 @@ var systems = []System{
 	{Name: Baseline, Steps: []string{Put64, Put1, Get64}},
 	{Name: BaselineServers, Steps: []string{Tag64}},
 	{Name: KringTwo, Steps: []string{Put64}},
-	{Name: KringREST, Steps: append([]string{Put64, Get64, Page, List, prefix64, Transfer64}, largeValueSteps...)},
+	{Name: KringREST, Steps: restSteps},
 	{Name: Handler, Steps: []string{Get64}},
 }
 
 // Peers returns the names that --peers accepts.
-func Peers() []string { return []string{Etcd, Redis, NATS} }
+func Peers() []string { return []string{Etcd, Consul, Redis, NATS} }
 
 // Select returns Kring's own systems and those of the peers. only selects the steps of each system; if it is empty, all
 // steps are selected. Select drops systems without a selected step.
@@ -249,21 +256,26 @@ var goals = []Goal{
 	{"YCSB A, zipfian, Go client, 64 callers", Kring, Redis, A64, Throughput, 1.2, Reading | Writing},
 	{"YCSB B, zipfian, Go client, 64 callers", Kring, Redis, B64, Throughput, 1.2, Reading | Writing},
 	{"REST GET, 64 connections", KringREST, Handler, Get64, Throughput, 0, Reading},
-	{"REST PUT, 64 connections", KringREST, Etcd, Put64, Throughput, 0, Writing},
+	{"REST GET, 64 connections", KringREST, EtcdREST, Get64, Throughput, 3, Reading},
+	{"REST GET, 64 connections", KringREST, Consul, Get64, Throughput, 2, Reading},
+	{"REST PUT, 64 connections", KringREST, EtcdREST, Put64, Throughput, 3, Writing},
+	{"REST PUT, 64 connections", KringREST, Consul, Put64, Throughput, 2, Writing},
 	{"PUT of 4 KiB, Go client", Kring, Etcd, Put4K, Throughput, 2, Writing},
 	{"PUT of 16 KiB, Go client", Kring, Etcd, Put16K, Throughput, 2, Writing},
 	{"PUT of 256 KiB, Go client", Kring, Etcd, Put256K, Throughput, 1.5, Writing},
 	{"GET of 256 KiB, Go client", Kring, Etcd, Get256K, Throughput, 0, Reading},
-	{"REST PUT of 4 KiB", KringREST, Etcd, Put4K, Throughput, 1.2, Writing},
-	{"REST PUT of 16 KiB", KringREST, Etcd, Put16K, Throughput, 1.2, Writing},
-	{"REST PUT of 256 KiB", KringREST, Etcd, Put256K, Throughput, 1.2, Writing},
-	{"REST GET of 256 KiB", KringREST, Etcd, Get256K, Throughput, 0, Reading},
+	{"REST PUT of 4 KiB", KringREST, EtcdREST, Put4K, Throughput, 1.2, Writing},
+	{"REST PUT of 16 KiB", KringREST, EtcdREST, Put16K, Throughput, 1.2, Writing},
+	{"REST PUT of 16 KiB", KringREST, Consul, Put16K, Throughput, 0, Writing},
+	{"REST PUT of 256 KiB", KringREST, EtcdREST, Put256K, Throughput, 1.2, Writing},
+	{"REST GET of 256 KiB", KringREST, EtcdREST, Get256K, Throughput, 0, Reading},
 	{"PUT, Go client, 64 callers", Kring, Baseline, Put64, Throughput, 1, Writing},
 	{"PUT, Go client, 1 caller", Kring, Baseline, Put1, Throughput, 1, Writing},
 	{"GET, Go client, 64 callers", Kring, Baseline, Get64, Throughput, 1, Reading},
 	{"two keys of one hash tag, 64 callers", Kring, BaselineServers, Tag64, Throughput, 1, Writing},
 	{"transfers, Go client, 64 callers", Kring, Etcd, Transfer64, Throughput, 1, Reading | Writing},
-	{"transfers, REST, 64 connections", KringREST, Etcd, Transfer64, Throughput, 0, Reading | Writing},
+	{"transfers, REST, 64 connections", KringREST, EtcdREST, Transfer64, Throughput, 0, Reading | Writing},
+	{"transfers, REST, 64 connections", KringREST, Consul, Transfer64, Throughput, 0, Reading | Writing},
 	{"transfers, 64 callers on 10 keys", Kring, Etcd, TransferHot, Throughput, 0, Reading | Writing},
 	{"a write of two keys against a PUT, 1 caller", Kring, Kring, Pair1, P50, 3.5, Writing},
 	{"a write of two keys, 1 caller", Kring, Etcd, Pair1, P50, 0, Writing},
@@ -278,9 +290,10 @@ var goals = []Goal{
 	{"a page of 100 keys; Redis: SCAN, in no order", Kring, Redis, Page, Throughput, 0, Reading},
 	{"all keys, Go client", Kring, Etcd, List, Throughput, 0, Reading},
 	{"all keys; Redis: SCAN, in no order", Kring, Redis, List, Throughput, 0, Reading},
-	{"all keys, REST", KringREST, Etcd, List, Throughput, 0.5, Reading},
+	{"all keys, REST", KringREST, EtcdREST, List, Throughput, 0.5, Reading},
 	{"ten keys of a prefix, Go client, 64 callers", Kring, Etcd, prefix64, Throughput, 1, Reading},
-	{"ten keys of a prefix, REST, 64 connections", KringREST, Etcd, prefix64, Throughput, 0, Reading},
+	{"ten keys of a prefix, REST, 64 connections", KringREST, EtcdREST, prefix64, Throughput, 3, Reading},
+	{"ten keys of a prefix, REST, 64 connections", KringREST, Consul, prefix64, Throughput, 2, Reading},
 	{"events to 100 watchers, a client each", Kring, Etcd, Watch, Throughput, 0, Writing},
 	{"events to 100 watchers, one client", Kring, Etcd, WatchShared, Throughput, 0, Writing},
 	{"delay of the last of 100 watchers", Kring, Etcd, WatchDelay, P50, 0, Writing},

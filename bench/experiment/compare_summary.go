@@ -21,12 +21,25 @@ var summaryRows = []struct{ title, step string }{
 	{"writes of 16 KiB", Put16K},
 }
 
-// Summary returns a Markdown table with the main throughputs of Kring's two clients and of etcd, and the conditions of the
-// run. A step that was not measured, or in which an operation failed, has no figure.
+// summaryColumns are the systems of the summary. Those with the same kind of client stand together.
+var summaryColumns = []struct{ title, system string }{
+	{"Kring, REST", KringREST}, {"etcd, REST", EtcdREST}, {"Consul, REST", Consul},
+	{"Kring, Go client", Kring}, {"etcd, Go client", Etcd},
+}
+
+// Summary returns a Markdown table with the main throughputs, and the conditions of the run. A step that was not
+// measured, or in which an operation failed, has no figure.
 func (r *Compare) Summary() string {
-	t := table.Table{Header: []string{"64 callers", "Kring, Go client", "Kring, REST", "etcd, Go client"}}
+	t := table.Table{Header: []string{"64 callers"}}
+	for _, c := range summaryColumns {
+		t.Header = append(t.Header, c.title)
+	}
 	for _, s := range summaryRows {
-		t.Rows = append(t.Rows, []string{s.title, r.medianThroughputText(Kring, s.step), r.medianThroughputText(KringREST, s.step), r.medianThroughputText(Etcd, s.step)})
+		row := []string{s.title}
+		for _, c := range summaryColumns {
+			row = append(row, r.medianThroughputText(c.system, s.step))
+		}
+		t.Rows = append(t.Rows, row)
 	}
 	return fmt.Sprintf("%s\n%s of %g s on %s, with %d cores (%s) for all servers and clients. "+
 		"Values have %d bytes, except in the last row.\n",

@@ -21,10 +21,11 @@ func TestSummary(t *testing.T) {
 		return r.Summary()
 	}
 	summary := run(0)
-	assert.Contains(t, summary, "| writes | 18,000/s | - | 1,000/s |\n| reads | 130,000/s | - | 14,000/s |\n")
-	assert.Contains(t, summary, "| writes of 16 KiB | - | - | - |\n")
+	assert.Contains(t, summary, "| writes | - | - | - | 18,000/s | 1,000/s |\n"+
+		"| reads | - | - | - | 130,000/s | 14,000/s |\n")
+	assert.Contains(t, summary, "| writes of 16 KiB | - | - | - | - | - |\n")
 	assert.Contains(t, summary, "Medians of 3 rounds of 1 s")
-	assert.Contains(t, run(1), "| writes | 18,000/s | - | - |\n")
+	assert.Contains(t, run(1), "| writes | - | - | - | 18,000/s | - |\n")
 }
 
 func TestTwoRoundsAreNotCalledAMedian(t *testing.T) {

@@ -22,7 +22,9 @@ type counterWorkload struct {
 
 // counter is one counter and the answers so far.
 type counter struct {
-	name string
+	name        string
+	hotKeyIndex int
+	twin        string // a key that each increment raises in the same transaction; empty: none
 
 	mu               sync.Mutex
 	returnedValues   map[int64]struct{} // numbers that increments returned
@@ -37,28 +39,40 @@ func newCounterWorkload(s *workloadEnv) *counterWorkload {
 		sumCheck: newCheckRecorder("a counter is the sum of its increments", "increments"),
 	}
 	for k := range s.config.HotKeys {
-		w.hotCounters = append(w.hotCounters, &counter{name: s.hotHashTag(k) + "counter", returnedValues: make(map[int64]struct{})})
+		w.hotCounters = append(w.hotCounters, &counter{
+			name: s.hotHashTag(k) + "counter", hotKeyIndex: k, returnedValues: make(map[int64]struct{}),
+		})
+	}
+	if s.optionWriter != nil {
+		for k := range s.config.HotKeys { // the twin is in the same partition, or in any
+			name := s.hotHashTag(k) + "pair"
+			for i, twin := range []string{name + "/twin", fmt.Sprint(s.config.Prefix, "twin/", k)} {
+				w.hotCounters = append(w.hotCounters, &counter{
+					name: fmt.Sprint(name, i), twin: twin, hotKeyIndex: k, returnedValues: make(map[int64]struct{}),
+				})
+			}
+		}
 	}
 	return w
 }
 
 func (w *counterWorkload) clients() []client {
 	var all []client
-	for k := range w.hotCounters {
+	for _, n := range w.hotCounters {
 		for range w.config.Counters {
-			all = append(all, &counterClient{workload: w, hotKeyIndex: k})
+			all = append(all, &counterClient{workload: w, counter: n})
 		}
 	}
 	return all
 }
 
 type counterClient struct {
-	workload    *counterWorkload
-	hotKeyIndex int
+	workload *counterWorkload
+	counter  *counter
 }
 
 func (c *counterClient) step(ctx context.Context) {
-	w, n := c.workload, c.workload.hotCounters[c.hotKeyIndex]
+	w, n := c.workload, c.counter
 	if w.config.Increments > 0 && w.ackedIncrements.Load() >= w.config.Increments {
 		return
 	}
@@ -66,7 +80,7 @@ func (c *counterClient) step(ctx context.Context) {
 	floor := n.maxReturnedValue
 	n.mu.Unlock()
 	call := w.clock.Now()
-	a, err := w.store.Increment(ctx, n.name, 1)
+	a, err := w.increment(ctx, n)
 	w.opCounter.record(kindIncrement, err, call)
 	switch outcomeOf(err) {
 	case Failed:
@@ -78,8 +92,8 @@ func (c *counterClient) step(ctx context.Context) {
 		return
 	case OK:
 	}
-	w.writeGaps.Acknowledged(c.hotKeyIndex, call)
-	w.primaryChecker.recordPrimaryAnswer(w.workloadEnv.hotHashTag(c.hotKeyIndex), a.Served)
+	w.writeGaps.Acknowledged(n.hotKeyIndex, call)
+	w.primaryChecker.recordPrimaryAnswer(w.workloadEnv.hotHashTag(n.hotKeyIndex), a.Served)
 	w.ackedIncrements.Add(1)
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -88,11 +102,23 @@ func (c *counterClient) step(ctx context.Context) {
 	if _, twice := n.returnedValues[a.Number]; twice {
 		w.monotonicCheck.addViolation("key %q: %d was answered to two increments", n.name, a.Number)
 	}
+	if n.twin != "" && a.OtherNumber != a.Number {
+		w.monotonicCheck.addViolation("key %q: %d was answered, and %d for its twin", n.name, a.Number, a.OtherNumber)
+	}
 	if a.Number <= floor {
 		w.monotonicCheck.addViolation("key %q: %d was answered after %d", n.name, a.Number, floor)
 	}
 	n.returnedValues[a.Number] = struct{}{}
 	n.maxReturnedValue = max(n.maxReturnedValue, a.Number)
+}
+
+func (w *counterWorkload) increment(ctx context.Context, n *counter) (Answer, error) {
+	if n.twin == "" {
+		return w.store.Increment(ctx, n.name, 1)
+	}
+	return w.sendAndRepeat(func(once string) (Answer, error) {
+		return w.optionWriter.IncrementBoth(ctx, n.name, n.twin, once)
+	})
 }
 
 func (w *counterWorkload) audit(ctx context.Context) {

@@ -25,6 +25,7 @@
 //   - Transfers between accounts never change the total, in any read of all accounts and in any restored backup.
 //   - Appends to several lists, mixed with requests for single keys, are strictly serializable: their dependencies and
 //     their order in real time have no cycle.
+//   - A repeat of a write that returns a value or a sum gets the first answer.
 //   - At the end, no key is locked.
 //   - Each epoch has one primary: no two nodes answer in the same epoch of a partition.
 //   - Copies: all copies of a partition are equal byte for byte at the same sequence number.

@@ -37,6 +37,7 @@ type expiringKey struct {
 	ttl                  time.Duration
 	callTime, returnTime time.Duration // start and end of the write
 	writeAcked           bool
+	touched              bool // the times are those of a touch, if that has succeeded
 	seenPresent          bool // a read found the key
 	absentReads          int  // reads that found the key absent
 }
@@ -83,6 +84,10 @@ func (c *expiringClient) step(ctx context.Context) {
 		return
 	}
 	i := c.random.IntN(len(c.liveKeys))
+	if k := c.liveKeys[i]; c.workload.optionWriter != nil && k.writeAcked && !k.touched && c.random.IntN(8) == 0 {
+		c.touch(ctx, k)
+		return
+	}
 	if c.readAndCheck(ctx, c.liveKeys[i]) {
 		c.liveKeys = append(c.liveKeys[:i], c.liveKeys[i+1:]...)
 	}
@@ -93,16 +98,39 @@ func (c *expiringClient) write(ctx context.Context) {
 	c.keysCreated++
 	k := &expiringKey{
 		name:     fmt.Sprintf("%sexpiring/%d/%d", w.config.Prefix, c.id, c.keysCreated),
-		ttl:      (minTTL + time.Duration(c.random.Int64N(int64(maxTTL-minTTL)))).Truncate(time.Millisecond),
+		ttl:      c.randomTTL(),
 		callTime: w.clock.Now(),
 	}
 	value := bench.AppendValue(nil, []byte(k.name), uint64(c.keysCreated), expiringValueBytes)
-	_, err := w.store.Put(ctx, k.name, value, PutOptions{TTL: k.ttl})
+	options := PutOptions{TTL: k.ttl}
+	if w.optionWriter != nil && c.keysCreated%2 == 0 {
+		options = PutOptions{Expires: w.clock.At(k.callTime + k.ttl)}
+	}
+	_, err := w.store.Put(ctx, k.name, value, options)
 	k.returnTime = w.clock.Now()
 	w.opCounter.record(kindExpiring, err, k.callTime)
 	if o := outcomeOf(err); o != Failed {
 		k.writeAcked = o == OK
 		c.liveKeys = append(c.liveKeys, k)
+	}
+}
+
+func (c *expiringClient) randomTTL() time.Duration {
+	return (minTTL + time.Duration(c.random.Int64N(int64(maxTTL-minTTL)))).Truncate(time.Millisecond)
+}
+
+// touch gives a key a new time of expiry, which must not revive it.
+func (c *expiringClient) touch(ctx context.Context, k *expiringKey) {
+	w, ttl := c.workload, c.randomTTL()
+	call := w.clock.Now()
+	a, err := w.optionWriter.GetAndTouch(ctx, k.name, w.clock.At(call+ttl), "")
+	w.opCounter.record(kindGetAndTouch, err, call)
+	if err == nil {
+		c.checkFoundKey(k, call, a)
+	}
+	if o := outcomeOf(err); o != Failed {
+		k.touched, k.writeAcked = true, o == OK
+		k.callTime, k.returnTime, k.ttl = call, w.clock.Now(), ttl
 	}
 }
 

@@ -53,6 +53,8 @@ type flaw struct {
 	staleSnapshots   bool // reads all keys of a transaction at one earlier moment
 	ignoresChecks    bool // ignores the conditions of keys that a transaction does not write
 	tornBackups      bool // saves the keys of a backup at different moments
+	writesAfterReads bool // a write that returns what it has read takes two steps
+	keepsExpiry      bool // a touch changes only the version
 	nearReads        bool // not an error: a follower answers the reads that find a key
 	loseAnswers      bool // not an error: the answer is lost, so the outcome is unknown
 }
@@ -167,7 +169,7 @@ func (s *fakeStore) Put(ctx context.Context, key string, value []byte, o PutOpti
 // set requires mu.
 func (s *fakeStore) set(key string, value []byte, o PutOptions) {
 	s.version++
-	e := fakeEntry{value: slices.Clone(value), version: s.version}
+	e := fakeEntry{value: slices.Clone(value), version: s.version, expires: o.Expires}
 	if o.TTL > 0 {
 		e.expires = time.Now().Add(o.TTL)
 	}

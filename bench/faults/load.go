@@ -34,6 +34,8 @@ type LoadConfig struct {
 	// NearReads says that the gateways have zones, so that followers may answer reads. Half of the registers then get few writes.
 	// The run fails if followers answer hardly any of the registers' reads.
 	NearReads bool
+	// WriteOptions adds the calls of OptionWriter to registers, counters and expiring keys. It needs cluster level 17.
+	WriteOptions bool
 	// MixedSizes makes some values of registers and inserts large, up to 300 KiB.
 	MixedSizes bool
 	// Pause is the average time that a client waits between two operations. Default 20 ms.
@@ -104,6 +106,9 @@ type workloadEnv struct {
 	opCounter      *opCounter
 	writeGaps      *Gaps
 	primaryChecker *primaryChecker
+	optionWriter   OptionWriter // nil without LoadConfig.WriteOptions
+	optionWrites   atomic.Uint64
+	repeatCheck    *checkRecorder
 	// watchResetsAllowedUntil is the time of the clock until which a watch may get a reset, because a fault has
 	// dropped history.
 	watchResetsAllowedUntil atomic.Int64
@@ -114,6 +119,9 @@ func NewLoad(store Store, clock Clock, seed uint64, c LoadConfig) *Load {
 	c = c.withDefaults()
 	s := &workloadEnv{
 		store: store, clock: clock, config: c, opCounter: newOpCounter(), writeGaps: NewGaps(clock, c.HotKeys), primaryChecker: newPrimaryChecker(),
+	}
+	if writer, ok := store.(OptionWriter); ok && c.WriteOptions {
+		s.optionWriter, s.repeatCheck = writer, newCheckRecorder("a repeat gets the first answer", "repeats")
 	}
 	random := rand.New(rand.NewPCG(seed, 1))
 	l := &Load{config: c, env: s, stop: make(chan struct{})}
@@ -230,6 +238,9 @@ func (l *Load) Audit(ctx context.Context) {
 // Verdicts returns the results of all checks. They are final after Audit.
 func (l *Load) Verdicts() []Verdict {
 	verdicts := []Verdict{l.env.primaryChecker.result()}
+	if l.env.repeatCheck != nil {
+		verdicts = append(verdicts, l.env.repeatCheck.result())
+	}
 	for _, w := range l.workloads {
 		verdicts = append(verdicts, w.verdicts()...)
 	}

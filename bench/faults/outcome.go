@@ -133,7 +133,9 @@ const (
 	kindExpiring  = "put-expiring"
 	kindTransfer  = "transfer"
 
-	kindTransaction = "transaction"
+	kindTransaction  = "transaction"
+	kindGetAndDelete = "get-and-delete"
+	kindGetAndTouch  = "get-and-touch"
 )
 
 func newCounts() Counts {

@@ -116,13 +116,16 @@ func (c *registerClient) step(ctx context.Context) {
 	err := c.workload.executeOp(ctx, c.hotKeyIndex, key, &o)
 	o.returnTime = c.workload.clock.Now()
 	c.workload.opCounter.record(o.kind.String(), err, o.callTime)
-	if o.kind != registerGet && o.outcome == OK && !o.conditionFailed {
+	if o.kind != registerGet && o.outcome == OK && !o.conditionFailed && !o.keyAbsent {
 		c.workload.writeGaps.Acknowledged(c.hotKeyIndex, o.callTime)
 	}
 	c.workload.endOp(c.hotKeyIndex, key, o)
 }
 
 func (c *registerClient) chooseOpKind() registerKind {
+	if c.workload.optionWriter != nil && c.random.IntN(4) == 0 {
+		return []registerKind{registerGetAndDelete, registerGetAndTouch}[c.random.IntN(2)]
+	}
 	switch n := c.random.IntN(100); {
 	case n < 40, c.workload.config.NearReads && c.hotKeyIndex%2 == 1 && c.random.IntN(10) > 0: // a follower refuses a key that has just changed
 		return registerGet
@@ -194,19 +197,29 @@ func (r *registerWorkload) executeOp(ctx context.Context, hot int, key *register
 		a, err = r.store.Put(ctx, key.name, value, PutOptions{IfVersion: &o.expectedVersion})
 	case registerDelete:
 		_, err = r.store.Delete(ctx, key.name)
+	case registerGetAndDelete:
+		a, err = r.sendAndRepeat(func(once string) (Answer, error) {
+			return r.optionWriter.GetAndDelete(ctx, key.name, once)
+		})
+	case registerGetAndTouch:
+		a, err = r.sendAndRepeat(func(once string) (Answer, error) {
+			return r.optionWriter.GetAndTouch(ctx, key.name, time.Time{}, once)
+		})
 	}
 	o.outcome = outcomeOf(err)
-	if err == nil || kverr.CodeOf(err) == kverr.NotFound || kverr.CodeOf(err) == kverr.PreconditionFailed {
+	switch code := kverr.CodeOf(err); {
+	case code == kverr.NotFound && o.kind != registerGet: // only its read has run, perhaps at a follower
+	case err == nil || code == kverr.NotFound || code == kverr.PreconditionFailed:
 		r.recordServingNode(hot, o.kind, a.Served)
 	}
 	switch {
-	case err == nil && o.kind == registerGet:
+	case err == nil && o.kind.returnsValue():
 		r.decodeRead(key.name, o, a)
 		key.lastSeenVersion.Store(a.Version)
 	case err == nil:
 		o.version = a.Version
 		key.lastSeenVersion.Store(a.Version)
-	case kverr.CodeOf(err) == kverr.NotFound && o.kind == registerGet:
+	case kverr.CodeOf(err) == kverr.NotFound && o.kind.returnsValue():
 		o.keyAbsent, o.outcome = true, OK
 		key.lastSeenVersion.Store(0)
 	case kverr.CodeOf(err) == kverr.PreconditionFailed && o.kind == registerCAS:
@@ -244,16 +257,22 @@ func (r *registerWorkload) decodeRead(name string, o *registerOp, a Answer) {
 func summarizeRegister(key *registerKey) registerSummary {
 	e := registerSummary{name: key.name, unknownOutcomeValues: make(map[uint64]struct{})}
 	var deletes []registerOp
+	mayBeRenewed := false
 	for _, o := range key.history {
 		switch {
-		case o.kind == registerGet || o.conditionFailed || o.outcome == Failed:
-		case o.kind == registerDelete:
+		case o.kind == registerGet || o.conditionFailed || o.keyAbsent || o.outcome == Failed:
+		case o.kind == registerDelete || o.kind == registerGetAndDelete:
 			deletes = append(deletes, o)
+		case o.outcome == Unknown && o.kind == registerGetAndTouch:
+			mayBeRenewed = true
 		case o.outcome == Unknown:
 			e.unknownOutcomeValues[o.value] = struct{}{}
 		case o.version > e.newestAckedWrite.version:
 			e.newestAckedWrite = o
 		}
+	}
+	if mayBeRenewed {
+		e.unknownOutcomeValues[e.newestAckedWrite.value] = struct{}{}
 	}
 	for _, d := range deletes {
 		e.mayBeDeleted = e.mayBeDeleted || d.outcome == Unknown || d.returnTime >= e.newestAckedWrite.callTime

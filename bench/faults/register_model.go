@@ -18,9 +18,13 @@ const (
 	registerPut
 	registerCAS
 	registerDelete
+	registerGetAndDelete // its version is that of the value
+	registerGetAndTouch  // its version is the new one
 )
 
-var registerKinds = [...]string{kindGet, kindPut, kindCAS, kindDelete}
+func (k registerKind) returnsValue() bool { return k == registerGet || k >= registerGetAndDelete }
+
+var registerKinds = [...]string{kindGet, kindPut, kindCAS, kindDelete, kindGetAndDelete, kindGetAndTouch}
 
 func (k registerKind) String() string { return registerKinds[k] }
 
@@ -36,21 +40,21 @@ type registerOp struct {
 	// absent.
 	version         uint64
 	conditionFailed bool // CAS: the condition did not hold
-	keyAbsent       bool // get: the key was absent
+	keyAbsent       bool // the kinds that return a value: the key was absent
 }
 
 func (o registerOp) String() string {
 	what := fmt.Sprintf("client %d %v–%v %s", o.client, o.callTime, o.returnTime, o.kind)
 	switch {
-	case o.kind == registerGet && o.keyAbsent:
+	case o.keyAbsent:
 		return what + " → absent"
-	case o.kind == registerGet:
+	case o.kind.returnsValue() && o.outcome == OK:
 		return fmt.Sprintf("%s → value %d at version %d", what, o.value, o.version)
 	case o.kind == registerCAS && o.conditionFailed:
 		return fmt.Sprintf("%s over version %d → refused, it is at %d", what, o.expectedVersion, o.version)
 	case o.kind == registerCAS:
 		what = fmt.Sprintf("%s over version %d", what, o.expectedVersion)
-	case o.kind == registerDelete:
+	case o.kind == registerDelete || o.kind.returnsValue():
 		return fmt.Sprintf("%s → %s", what, o.outcome)
 	}
 	return fmt.Sprintf("%s of value %d → %s, version %d", what, o.value, o.outcome, o.version)
@@ -87,22 +91,28 @@ func (r registerState) write(o registerOp) (bool, registerState) {
 }
 
 func stepRegister(r registerState, o registerOp) (bool, registerState) {
-	switch o.kind {
-	case registerGet:
-		if o.keyAbsent {
-			return !r.exists, r
-		}
-		if !r.exists || r.value != o.value {
-			return false, r
-		}
-		next, ok := r.matchVersion(o.version)
-		return ok, next
-	case registerDelete:
+	switch {
+	case o.keyAbsent:
+		return !r.exists, r
+	case o.kind == registerDelete, o.kind == registerGetAndDelete && o.outcome == Unknown:
 		return true, registerState{version: r.version}
-	case registerCAS:
+	case o.kind == registerGetAndTouch && o.outcome == Unknown:
+		r.versionIsLowerBound = r.exists
+		return true, r
+	case o.kind == registerCAS:
 		return stepCAS(r, o)
+	case o.kind == registerPut:
+		return r.write(o)
+	case !r.exists || r.value != o.value:
+		return false, r
+	case o.kind == registerGetAndTouch:
+		return r.write(o)
 	}
-	return r.write(o)
+	next, ok := r.matchVersion(o.version)
+	if o.kind == registerGetAndDelete {
+		next = registerState{version: next.version}
+	}
+	return ok, next
 }
 
 func stepCAS(r registerState, o registerOp) (bool, registerState) {
@@ -135,15 +145,17 @@ var registerModel = porcupine.Model{
 // simplifyHistory simplifies a history and keeps it equally linearizable:
 //
 //   - It drops failed operations, because they had no effect.
-//   - A write of unknown outcome whose value was read was applied before that read ended, at the version read.
+//   - A write of unknown outcome whose value was read was applied before that read ended. It has the version that
+//     was read, unless a touch may have come between.
 //   - It drops a write of unknown outcome that no operation can have seen. Such a write may as well have come last,
 //     where it changes nothing.
 //   - Other operations of unknown outcome may have been applied at any later time.
 func simplifyHistory(history []registerOp) []registerOp {
 	seen, written := make(map[uint64]registerOp), make(map[uint64]bool)
+	hasTouch := slices.ContainsFunc(history, func(o registerOp) bool { return o.kind == registerGetAndTouch })
 	for _, o := range history {
 		switch {
-		case o.kind == registerGet && o.outcome == OK && !o.keyAbsent:
+		case o.kind.returnsValue() && o.outcome == OK && !o.keyAbsent:
 			if first, ok := seen[o.value]; !ok || o.returnTime < first.returnTime {
 				seen[o.value] = o
 			}
@@ -163,11 +175,14 @@ func simplifyHistory(history []registerOp) []registerOp {
 		switch {
 		case o.outcome == Failed && !o.conditionFailed, o.kind == registerGet && o.outcome != OK:
 			continue
-		case o.outcome == Unknown && o.kind == registerDelete:
+		case o.outcome == Unknown && (o.kind == registerDelete || o.kind.returnsValue()):
 			o.returnTime = math.MaxInt64
 		case o.outcome == Unknown:
 			if read, ok := seen[o.value]; ok {
 				o.outcome, o.version, o.returnTime = OK, read.version, read.returnTime
+				if hasTouch {
+					o.version = 0
+				}
 			} else if stray {
 				o.returnTime = math.MaxInt64
 			} else {
@@ -227,7 +242,8 @@ func checkVersionsIncrease(history []registerOp) (earlier, later registerOp, ok 
 			}
 			next++
 		}
-		if o.version < newest.version || o.version == newest.version && o.kind != registerGet {
+		isNew := o.kind != registerGet && o.kind != registerGetAndDelete
+		if o.version < newest.version || o.version == newest.version && isNew {
 			return newest, o, false
 		}
 	}

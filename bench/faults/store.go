@@ -30,14 +30,16 @@ type Store interface {
 type PutOptions struct {
 	IfVersion      *uint64       // write only over this version; 0: only if the key is absent
 	TTL            time.Duration // whole milliseconds; 0: never expires
+	Expires        time.Time     // replaces TTL; zero: not set
 	IdempotencyKey string        // a retry with the same key and body gets the first answer again; empty: none
 }
 
 // Answer is the store's answer to a request.
 type Answer struct {
-	Value   []byte // Get
-	Version uint64 // version of the key, 0 if the store does not report it; unspecified for Delete
-	Number  int64  // Increment
+	Value       []byte // Get
+	Version     uint64 // version of the key, 0 if the store does not report it; unspecified for Delete
+	Number      int64  // Increment
+	OtherNumber int64  // IncrementBoth
 	Served
 }
 
@@ -69,9 +71,10 @@ func (r *REST) Put(ctx context.Context, key string, value []byte, o PutOptions) 
 	if o.TTL > 0 {
 		q.Query = url.Values{"ttl": {o.TTL.String()}}.Encode()
 	}
-	if o.IdempotencyKey != "" {
-		q.Header = append(q.Header, [2]string{"Idempotency-Key", o.IdempotencyKey})
+	if !o.Expires.IsZero() {
+		q.Query = expiresQuery(o.Expires)
 	}
+	q.Header = append(q.Header, onceHeader(o.IdempotencyKey)...)
 	return r.send(ctx, q)
 }
 
@@ -167,11 +170,7 @@ func (r *REST) PutAllOnce(ctx context.Context, writes []Write, idempotencyKey st
 			appendLine(&body, map[string]any{"key": w.Key, "value": w.Value, "if_version": w.IfVersion})
 		}
 	}
-	var header [][2]string
-	if idempotencyKey != "" {
-		header = append(header, [2]string{"Idempotency-Key", idempotencyKey})
-	}
-	_, err := r.transact(ctx, body.Bytes(), header...)
+	_, err := r.transact(ctx, body.Bytes(), onceHeader(idempotencyKey)...)
 	return err
 }
 
@@ -185,6 +184,7 @@ func appendLine(b *bytes.Buffer, line map[string]any) {
 type transactionLine struct {
 	Value   string `json:"value"`
 	Version uint64 `json:"version"`
+	Number  int64  `json:"number"`
 }
 
 func (r *REST) transact(ctx context.Context, body []byte, header ...[2]string) ([]transactionLine, error) {

@@ -1,5 +1,5 @@
-// Command kring-bench-peer measures etcd, Redis Cluster and NATS for `kring-measure compare`, which starts it. It is a
-// separate module, so that Kring itself does not depend on the clients of these systems.
+// Command kring-bench-peer measures etcd, Consul, Redis Cluster and NATS for `kring-measure compare`, which starts it.
+// It is a separate module, so that Kring itself does not depend on the clients of these systems.
 package main
 
 import (
@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench/experiment"
+	"github.com/kringdb/kring/bench/peers/internal/consul"
 	"github.com/kringdb/kring/bench/peers/internal/etcd"
 	"github.com/kringdb/kring/bench/peers/internal/nats"
 	"github.com/kringdb/kring/bench/peers/internal/redis"
@@ -53,8 +54,10 @@ func newRootCommand() *cobra.Command {
 
 func openPeer(ctx context.Context, s experiment.Setup) (*experiment.Running, error) {
 	switch s.System {
-	case experiment.Etcd:
+	case experiment.Etcd, experiment.EtcdREST:
 		return etcd.Open(ctx, s)
+	case experiment.Consul:
+		return consul.Open(ctx, s)
 	case experiment.Redis, experiment.RedisDefaults:
 		return redis.Open(ctx, s)
 	case experiment.NATS, experiment.NATSDefaults:
@@ -77,6 +80,11 @@ func checkInstalled(binaries string, peers []string) error {
 			built("etcd")
 		case experiment.NATS:
 			built("nats-server")
+		case experiment.Consul:
+			if _, err := exec.LookPath(consul.Binary); err != nil {
+				missing = append(missing, errors.New("consul is not in PATH: install it (conda-forge: "+
+					"micromamba install consul), or leave consul out of --peers"))
+			}
 		case experiment.Redis:
 			for _, name := range []string{redis.ServerBinary, redis.CLIBinary} {
 				if _, err := exec.LookPath(name); err != nil {

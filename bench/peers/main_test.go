@@ -35,13 +35,17 @@ func TestPresentSaysHowToGetWhatIsMissing(t *testing.T) {
 	for _, want := range []string{"etcd is not in", "nats-server is not in", "make bench-peers", "redis-server is not in PATH", "apt-get install redis-server"} {
 		require.ErrorContains(t, err, want)
 	}
+	require.ErrorContains(t, err, "consul is not in PATH")
 	require.ErrorContains(t, checkInstalled("", []string{"oracle"}), "oracle")
 }
 
 func TestPeersAreStores(t *testing.T) {
 	dir := filepath.Join(binaries(t), "peers")
 	require.NoError(t, checkInstalled(dir, experiment.Peers()))
-	for _, system := range []string{experiment.Etcd, experiment.Redis, experiment.RedisDefaults, experiment.NATS, experiment.NATSDefaults} {
+	for _, system := range []string{
+		experiment.Etcd, experiment.EtcdREST, experiment.Consul,
+		experiment.Redis, experiment.RedisDefaults, experiment.NATS, experiment.NATSDefaults,
+	} {
 		t.Run(system, func(t *testing.T) {
 			running, err := openPeer(t.Context(), experiment.Setup{System: system, Dir: t.TempDir(), Binaries: dir})
 			require.NoError(t, err)

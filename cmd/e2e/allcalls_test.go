@@ -38,8 +38,10 @@ var scenes = map[string]func(*round){
 	"go/keys": (*round).goKeys, "go/watches": (*round).goWatches,
 	"redis/commands": (*round).redisCommands, "redis/databases": (*round).redisDatabases, "redis/messages": (*round).redisMessages,
 	"redis/waiters": (*round).redisWaiters, "redis/trees": (*round).redisTrees, "queue/jobs": (*round).queueJobs, "queue/worker": (*round).workOnJobs,
-	"cli/keys":  (*round).cliKeys,
-	"bank/rest": (*round).bankREST, "bank/go": (*round).bankGo, "bank/redis": (*round).bankRedis,
+	"rest/options": (*round).restWriteOptions, "go/options": (*round).goWriteOptions,
+	"cli/options": (*round).cliWriteOptions,
+	"cli/keys":    (*round).cliKeys,
+	"bank/rest":   (*round).bankREST, "bank/go": (*round).bankGo, "bank/redis": (*round).bankRedis,
 }
 
 // leftOut has the calls that no scene makes, by the beginning of their names.

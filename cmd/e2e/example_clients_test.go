@@ -104,24 +104,13 @@ func (h *hosts) checkExampleClients(onWorkstation func(script string) string) {
 	h.checkLossOfGateway(clients, gateway, onWorkstation)
 }
 
-// checkExampleRecipes runs the locks of docs/rest-clients.md, and the requests of the other recipes, with both clients.
+// checkExampleRecipes runs all recipes with both clients.
 func checkExampleRecipes(t *testing.T, environment ...string) {
-	for _, c := range []struct{ command, language, rest string }{
-		{"python3 -B -c", "py", `
-held = call("PUT", "/v1/kv/shop/held?ttl=1m", b"")
-assert call("GET", "/v1/kv/shop/held?wait=10ms", None, {"If-None-Match": held.etag}).status == 304
-assert b'"version"' in call("POST", "/v1/batch?atomic=true", b'{"op":"get","key":"shop/held"}').body
-from client import watch
-assert next(e for e in watch("shop/held", skip_renewals="true") if "key" in e)["key"] == "shop/held"`},
-		{"node --input-type=module -e", "mjs", `
-import assert from "node:assert";
-import { watch } from "./client.mts";
-const held = await call("PUT", "/v1/kv/shop/held?ttl=1m", "");
-assert.equal((await call("GET", "/v1/kv/shop/held?wait=10ms", undefined, { "If-None-Match": held.etag })).status, 304);
-assert((await call("POST", "/v1/batch?atomic=true", '{"op":"get","key":"shop/held"}')).body.includes('"version"'));
-for await (const { key } of watch("shop/held", { skip_renewals: "true" })) if (key === "shop/held") break;`},
-	} {
-		words := append(strings.Fields(c.command), blocks(t, "docs/rest-clients.md", c.language)[0]+c.rest)
+	for language, command := range map[string]string{"py": "python3 -B -c", "mjs": "node --input-type=module -e"} {
+		checks, err := os.ReadFile("testdata/recipes/check." + language)
+		require.NoError(t, err)
+		code := append(blocks(t, "docs/rest-clients.md", language), blocks(t, "docs/recipes.md", language)...)
+		words := append(strings.Fields(command), strings.Join(code, "")+string(checks))
 		if _, err := exec.LookPath(words[0]); err != nil {
 			t.Logf("an example client is not tested, because it needs %s", words[0])
 			continue

@@ -55,6 +55,7 @@ func TestFigures(t *testing.T) {
 		{"MoveCost", figureMoveCost},
 		{"Join", figureJoin},
 		{"Watch", figureWatch},
+		{"Calls", figureCalls},
 		{"Redis", figureRedis},
 		{"Queues", figureQueues},
 		{"Security", figureSecurity},

@@ -50,6 +50,19 @@ var knownDifferences = []difference{
 		request: `^PUT /v1/tokens/`, now: `409 [^\n]*exists, and may be in use`,
 	},
 	{
+		section: unreleased, words: "With `return_value=true`, a `DELETE` or a `PATCH`",
+		reason: "the release refused the new option",
+		was:    `unknown (query parameter|field) \\"return_value\\"`,
+	},
+	{
+		section: unreleased, words: "A transaction can increment counters", reason: "the release refused the line",
+		was: `^answer: 400 [^\n]*a transaction does not increment`,
+	},
+	{
+		section: unreleased, words: "A time can replace every TTL", reason: "the release refused the new option",
+		was: `unknown query parameter \\"expires\\"|expires is for put only`,
+	},
+	{
 		section: "0.14.0", words: "a 304 has `Kring-TTL`", reason: "a cache kept the TTL of its first answer",
 		now: `^answer: 304`, change: `header\.Kring-Ttl: absent → `,
 	},

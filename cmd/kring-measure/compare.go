@@ -18,13 +18,15 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const compareHelp = `Compare Kring with etcd, Redis Cluster and NATS JetStream on this machine, and print the ratios.
+const compareHelp = `Compare Kring with etcd, Consul, Redis Cluster and NATS on this machine, and print the ratios.
 
 Each round starts, loads, measures and stops every system, and the next round reverses the order. The systems give
 different guarantees, so each ratio notes how its two sides differ. Besides etcd and NATS, the tables name:
   kring             Kring through its Go client
   kring-two-copies  the same with two copies of each key
   kring-rest        Kring through a gateway
+  etcd-rest         etcd through the JSON gateway of its leader
+  consul            Consul's KV store through its leader, with consistent reads
   handler           a bare net/http and chi server
   redis             appendfsync always, and WAIT 1 after each write
   redis-defaults    appendfsync everysec, without WAIT
@@ -57,10 +59,10 @@ So the latency is the delay of that watcher, and the throughput counts events. I
 second), each watcher has a client of its own. In watch-shared, all use one client.
 
 The peers' servers and clients are not part of kring: 'make bench-peers' builds etcd, nats-server and ` + peerBinary + ` into
-bin/peers, and says what to install for Redis.`
+bin/peers, and says what to install for Consul and Redis.`
 
 const compareExamples = `  make bench-peers
-  kring-measure compare --peers etcd,redis,nats
+  kring-measure compare --peers etcd,consul,redis,nats
   kring-measure compare --peers etcd --steps put-64 --rounds 5 --json c.json
   kring-measure compare --peers etcd --steps watch,watch-shared,watch-delay
   kring-measure compare --markdown bench/results/compare.md`
@@ -81,7 +83,8 @@ func newCompare() *cobra.Command {
 	f := compareFlags{experimentFlags: experimentFlags{pageSection: experiment.ComparePlace, commandLine: compareCommandLine}}
 	f.summary.section = experiment.SummaryPlace
 	cmd := &cobra.Command{
-		Use: "compare", Short: "Compare Kring with etcd, Redis Cluster and NATS", Long: compareHelp, Example: compareExamples,
+		Use: "compare", Short: "Compare Kring with etcd, Consul, Redis Cluster and NATS",
+		Long: compareHelp, Example: compareExamples,
 		Args: cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}

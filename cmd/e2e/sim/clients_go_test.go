@@ -5,6 +5,7 @@ package sim
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/ring/client"
@@ -23,12 +24,9 @@ func (s goStore) Get(ctx context.Context, key string) (faults.Answer, error) {
 }
 
 func (s goStore) Put(ctx context.Context, key string, value []byte, o faults.PutOptions) (faults.Answer, error) {
-	options := []client.Option{client.TTL(o.TTL)}
+	options := append(optionsOf(o.Expires, o.IdempotencyKey), client.TTL(o.TTL))
 	if o.IfVersion != nil {
 		options = append(options, client.IfVersion(*o.IfVersion))
-	}
-	if o.IdempotencyKey != "" {
-		options = append(options, client.Once(o.IdempotencyKey))
 	}
 	r, err := s.client.Put(ctx, []byte(key), value, options...)
 	return answerOf(r), err
@@ -37,6 +35,37 @@ func (s goStore) Put(ctx context.Context, key string, value []byte, o faults.Put
 func (s goStore) Delete(ctx context.Context, key string) (faults.Answer, error) {
 	r, err := s.client.Delete(ctx, []byte(key))
 	return answerOf(r), err
+}
+
+// optionsOf returns the options for those arguments that are set.
+func optionsOf(expires time.Time, idempotencyKey string) (options []client.Option) {
+	if !expires.IsZero() {
+		options = append(options, client.ExpiresAt(expires))
+	}
+	if idempotencyKey != "" {
+		options = append(options, client.Once(idempotencyKey))
+	}
+	return options
+}
+
+func (s goStore) GetAndDelete(ctx context.Context, key, once string) (faults.Answer, error) {
+	v, err := s.client.GetAndDelete(ctx, []byte(key), optionsOf(time.Time{}, once)...)
+	return faults.Answer{Value: v.Value, Version: v.Version}, err
+}
+
+func (s goStore) GetAndTouch(ctx context.Context, key string, expires time.Time, once string) (faults.Answer, error) {
+	v, err := s.client.GetAndTouch(ctx, []byte(key), 0, optionsOf(expires, once)...)
+	return faults.Answer{Value: v.Value, Version: v.Version}, err
+}
+
+func (s goStore) IncrementBoth(ctx context.Context, key, other, once string) (faults.Answer, error) {
+	results, err := s.client.Atomic(ctx, []client.Op{
+		{Kind: client.OpIncr, Key: []byte(key), Delta: 1}, {Kind: client.OpIncr, Key: []byte(other), Delta: 1},
+	}, optionsOf(time.Time{}, once)...)
+	if err != nil {
+		return faults.Answer{}, err
+	}
+	return faults.Answer{Number: results[0].Number, OtherNumber: results[1].Number}, nil
 }
 
 func (s goStore) Increment(ctx context.Context, key string, delta int64) (faults.Answer, error) {
@@ -86,11 +115,7 @@ func (s goStore) PutAllOnce(ctx context.Context, writes []faults.Write, idempote
 		}
 		ops = append(ops, op)
 	}
-	var options []client.Option
-	if idempotencyKey != "" {
-		options = append(options, client.Once(idempotencyKey))
-	}
-	_, err := s.client.Atomic(ctx, ops, options...)
+	_, err := s.client.Atomic(ctx, ops, optionsOf(time.Time{}, idempotencyKey)...)
 	return err
 }
 

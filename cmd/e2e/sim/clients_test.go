@@ -54,7 +54,7 @@ func (c *cluster) startClients() *clients {
 	token := c.firstToken()
 	config := faults.LoadConfig{
 		HotKeys: 1, Registers: 2, Inserts: 1, Expiring: -1, Listings: 1, Bank: 1, Watchers: 2, Transfers: 1, Appends: 1,
-		MixedSizes: c.chance(25), Pause: 700 * time.Millisecond,
+		MixedSizes: c.chance(25), Pause: 700 * time.Millisecond, WriteOptions: true,
 	}
 	overREST := faults.NewREST(need(bench.NewREST(bench.RESTConfig{Addresses: c.gateways(), Connections: 16, Token: token})))
 	config.Prefix, all.overREST = "rest/", overREST

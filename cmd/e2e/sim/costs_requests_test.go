@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/ring/client"
@@ -52,7 +53,13 @@ func (m *costMeter) storeFixtures() {
 }
 
 func (m *costMeter) overREST(name, line, body string, headers ...string) costRequest {
-	return m.overConnection(name, httpPort, 0, func() string { return restText(m.expand(line), m.expand(body), headers...) })
+	return m.overConnection(name, httpPort, 0, func() string {
+		expanded := slices.Clone(headers)
+		for i := range expanded {
+			expanded[i] = m.expand(expanded[i])
+		}
+		return restText(m.expand(line), m.expand(body), expanded...)
+	})
 }
 
 // overRedis sends commands that semicolons separate as a pipeline.
@@ -157,6 +164,7 @@ func (m *costMeter) writeRequests() []costRequest {
 		return ops
 	}
 	const atomic = "POST /v1/batch?atomic=true"
+	setSmall := m.overRedis("", "SET <a>d "+small)
 	return []costRequest{
 		m.overREST("PUT", "PUT /v1/kv/<a>w", small),
 		m.overREST("PUT of 16 KiB", "PUT /v1/kv/<a>w", m.value(mediumValue)),
@@ -197,6 +205,19 @@ func (m *costMeter) writeRequests() []costRequest {
 		m.overRedis("pipeline of 20 SETs", numbered(";SET w/%d "+small, 20)[1:]),
 		m.overRedis("PUBLISH", "PUBLISH channel "+small),
 		{"PUT, until a watch reports it", m.openWatch},
+		m.overREST("PUT with a time of expiry", "PUT /v1/kv/<a>w?expires=2099-01-01T00:00:00Z", small),
+		m.overREST("read that renews", "PATCH /v1/kv/<a>small?ttl=9h&return_value=true", ""),
+		m.after(setSmall, m.overREST("DELETE that returns", "DELETE /v1/kv/<a>d?return_value=true", "")),
+		m.after(setSmall, m.overREST("DELETE that returns, with a key", "DELETE /v1/kv/<a>d?return_value=true", "",
+			"Idempotency-Key: <new>")),
+		m.overREST("put and increment within a hash tag", atomic, line("<a>x", small)+`{"op":"incr","key":"<a>n"}`),
+		m.overREST("put and increment of two keys", atomic, line("<a>x", small)+`{"op":"incr","key":"<b>n"}`),
+		m.overGo("GetAndTouch", "<a>small", func(ctx context.Context, keys [][]byte) error {
+			return onlyError(m.client.GetAndTouch(ctx, keys[0], 9*time.Hour))
+		}),
+		m.after(setSmall, m.overGo("GetAndDelete", "<a>d", func(ctx context.Context, keys [][]byte) error {
+			return onlyError(m.client.GetAndDelete(ctx, keys[0]))
+		})),
 	}
 }
 

@@ -73,6 +73,7 @@ type fullStore interface {
 	faults.Store
 	faults.Watcher
 	faults.OnceTransactor
+	faults.OptionWriter
 }
 
 // resettable excuses the resets that the history explains.

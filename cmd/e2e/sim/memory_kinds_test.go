@@ -26,9 +26,22 @@ func (w *world) upTo(least, most int) int {
 }
 
 func (w *world) randomDataset(prefix string, maxValue int) dataset {
-	size, letter := w.upTo(2000, maxValue), pick(w, "v", "v", "\xff", "\x01")
+	size, letter := w.upTo(2000, maxValue), pick(w, "v", "", "\xff", "\x01")
 	count := max(min(w.upTo(2<<20, 15<<20)/size, 400), 2)
-	return dataset{prefix, strings.Repeat(letter, size), count, w.upTo(100, 4000)}
+	value := strings.Repeat(letter, size)
+	if letter == "" {
+		value = w.randomText(size)
+	}
+	return dataset{prefix, value, count, w.upTo(100, 4000)}
+}
+
+// randomText returns a value that stays large while it waits in a batch, which compresses its answers.
+func (w *world) randomText(size int) string {
+	random := make([]byte, size)
+	for i := range random {
+		random[i] = byte(w.random.Uint32())
+	}
+	return base64.RawURLEncoding.EncodeToString(random)[:size]
 }
 
 // memoryKind is a kind of request that needs memory. Writes have a condition that fails, so that the disks stay empty.
@@ -42,7 +55,11 @@ const (
 	longTimeoutQuery = "timeout=60s"
 	failing          = `If-Match: "999999"`
 	proxied          = "batch behind a proxy" // its answer must not begin before its body has ended
+	pausing          = "batch that pauses"    // its last line comes late, and the values of the others wait for it
 )
+
+// kindsThatFill names a kind for each budget: bodies, answers, values that are read ahead, and waiting batches.
+var kindsThatFill = []string{"write", "read", "batch of reads", pausing}
 
 func (d *dataset) restKinds() []memoryKind {
 	key, listing := " /v1/kv/"+d.prefix+"0?"+longTimeoutQuery, "GET /v1/kv?values=true&prefix="+d.prefix+"&"+longTimeoutQuery
@@ -66,6 +83,7 @@ func (d *dataset) restKinds() []memoryKind {
 		{"batch of reads", 0, func() string { return restText(batch, gets(d.count)) }},
 		{"batch of writes", 0, func() string { return restText(batch, puts(d.value, together)) }},
 		{proxied, 0, func() string { return restText(batch, puts(strings.Repeat("v", 3000), 1000)) }},
+		{pausing, 0, func() string { return restText(batch, gets(min(together, 2))+puts("the last line", 1)) }},
 		{"transaction of reads", 0, func() string { return restText(atomic, gets(together)) }},
 		{"transaction of writes", 0, func() string { return restText(atomic, puts(d.value, together)) }},
 	}

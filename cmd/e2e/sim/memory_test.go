@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -23,7 +24,8 @@ import (
 	"github.com/kringdb/kring/internal/testkit/memnet"
 )
 
-// TestMemory sends a random mix of large requests to a gateway with 256 MiB.
+// TestMemory sends a random mix of large requests to a gateway with 256 MiB. With an even seed, the mix fills all
+// budgets at once.
 func TestMemory(t *testing.T) { search(t, "sim-memory", 2, (*world).mixRequests) }
 
 const (
@@ -60,12 +62,53 @@ func (w *world) mixRequests() {
 		w.network.Slow(node.ip, delay)
 	}
 	var crowds []*crowd
+	fillsBudgets := w.seed%2 == 0
+	if fillsBudgets {
+		crowds = s.crowdsThatFill(common)
+	}
 	for count := pick(w, 1, 2, 3, 4); len(crowds) < count; {
 		if next := s.randomCrowd(pick(w, kinds...), common); next != nil {
 			crowds = append(crowds, next)
 		}
 	}
+	if fillsBudgets {
+		s.beside(s.checkBudgetsAreFull)
+	}
 	s.runCrowds(crowds, common)
+}
+
+// crowdsThatFill returns a crowd of slow clients for each budget. They have many addresses, because a single client
+// must leave room for others.
+func (s *sharing) crowdsThatFill(common *memnet.Host) (crowds []*crowd) {
+	d := dataset{"full/", s.randomText(s.upTo(800<<10, 1<<20)), 8, 1}
+	s.store(&d)
+	for _, kind := range d.restKinds() {
+		if !slices.Contains(kindsThatFill, kind.name) {
+			continue
+		}
+		c := s.measureCrowd(kind, common)
+		for range crowdBytes / (len(c.request) + c.answerBytes) {
+			c.hosts = append(c.hosts, s.network.Host(s.newAddress()))
+		}
+		c.sendsSlowly, c.receivesSlowly = c.name == "write" || c.name == pausing, true
+		s.say("%d times %s, to fill a budget", len(c.hosts), c.name)
+		crowds = append(crowds, c)
+	}
+	return crowds
+}
+
+// checkBudgetsAreFull fails if the mix of crowdsThatFill no longer tests what it is for.
+func (s *sharing) checkBudgetsAreFull() {
+	const mib, answerBytes = 1 << 20, 256 << 20 / 10 // see sizeGateway
+	s.sleep(stallTime - time.Second)
+	for name, limit := range map[string]int{
+		"http_body_bytes": answerBytes, "http_answer_bytes": 2 * answerBytes,
+		"read_ahead_bytes": answerBytes / 2, "held_batch_bytes": answerBytes,
+	} {
+		used := s.metric(name)
+		s.say("%s: %d of %d MiB", name, used/mib, limit/mib)
+		s.check(truth, used >= limit*2/3, "%s is only %d of %d MiB", name, used/mib, limit/mib)
+	}
 }
 
 func (s *sharing) store(d *dataset) {
@@ -79,14 +122,23 @@ func (s *sharing) store(d *dataset) {
 	})
 }
 
-// randomCrowd returns nil if the request exceeds a limit even when it runs alone.
-func (s *sharing) randomCrowd(kind memoryKind, common *memnet.Host) *crowd {
+// measureCrowd returns a crowd without hosts, or nil if the request exceeds a limit even when it runs alone.
+func (s *sharing) measureCrowd(kind memoryKind, common *memnet.Host) *crowd {
 	c := &crowd{memoryKind: kind, request: []byte(kind.text())}
 	var err error
 	s.outside(func() { c.answerBytes, err = s.exchange(c, common, time.Now()) })
 	if err != nil {
 		s.check(progress, strings.Contains(err.Error(), "LIMIT") || strings.Contains(err.Error(), "value_too_large"),
 			"a %s fails alone: %v", c.name, err)
+		return nil
+	}
+	return c
+}
+
+// randomCrowd is measureCrowd with hosts.
+func (s *sharing) randomCrowd(kind memoryKind, common *memnet.Host) *crowd {
+	c := s.measureCrowd(kind, common)
+	if c == nil {
 		return nil
 	}
 	most := min(max(crowdBytes/(len(c.request)+c.answerBytes), 4), 48)
@@ -101,6 +153,7 @@ func (s *sharing) randomCrowd(kind memoryKind, common *memnet.Host) *crowd {
 		c.hosts = append(c.hosts, host)
 	}
 	c.sendsSlowly, c.receivesSlowly = len(c.request) > 64<<10 && c.name != proxied && s.chance(50), s.chance(50)
+	c.sendsSlowly = c.sendsSlowly || c.name == pausing
 	s.say("%d times %s: sends %d bytes (slowly: %t), receives %d (slowly: %t); common host: %t, apart: %t",
 		len(c.hosts), c.name, len(c.request), c.sendsSlowly, c.answerBytes, c.receivesSlowly, host == common, apart)
 	return c

@@ -55,7 +55,7 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 	if err != nil {
 		return nil, err
 	}
-	version := ""
+	var version, leader string
 	err = g.AwaitReady(ctx, "etcd has no leader", func(ctx context.Context) error {
 		for _, e := range endpoints {
 			status, err := client.Status(ctx, e)
@@ -66,13 +66,16 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 				return errors.New("a member knows no leader")
 			}
 			version = status.Version
+			if status.Leader == status.Header.MemberId {
+				leader = e
+			}
 		}
 		return nil
 	})
 	if err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
-	return &experiment.Running{
+	running = &experiment.Running{
 		Target: &store{client: client, endpoints: endpoints}, Processes: g.Processes(), Close: g.Close,
 		Connect: func(context.Context) (experiment.WatchClient, error) {
 			c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
@@ -88,7 +91,13 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 				Copies: memberCount, Acknowledged: 2, Synced: 2, Sync: "a majority's logs before the answer", Reads: experiment.Linearizable,
 			},
 		},
-	}, nil
+	}
+	if s.System == experiment.EtcdREST {
+		overHTTP, err := target.NewHTTP(s.System, leader)
+		running.Target, running.Connect, running.Info.Client = httpStore{overHTTP}, nil, target.HTTPClient
+		return running, errors.Join(err, client.Close())
+	}
+	return running, nil
 }
 
 type store struct {
