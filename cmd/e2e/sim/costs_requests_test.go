@@ -204,7 +204,6 @@ func (m *costMeter) writeRequests() []costRequest {
 		m.overRedis("MULTI on two keys", "MULTI;INCR <a>n;INCR <b>n;EXEC"),
 		m.overRedis("pipeline of 20 SETs", numbered(";SET w/%d "+small, 20)[1:]),
 		m.overRedis("PUBLISH", "PUBLISH channel "+small),
-		{"PUT, until a watch reports it", m.openWatch},
 		m.overREST("PUT with a time of expiry", "PUT /v1/kv/<a>w?expires=2099-01-01T00:00:00Z", small),
 		m.overREST("read that renews", "PATCH /v1/kv/<a>small?ttl=9h&return_value=true", ""),
 		m.after(setSmall, m.overREST("DELETE that returns", "DELETE /v1/kv/<a>d?return_value=true", "")),
@@ -218,6 +217,7 @@ func (m *costMeter) writeRequests() []costRequest {
 		m.after(setSmall, m.overGo("GetAndDelete", "<a>d", func(ctx context.Context, keys [][]byte) error {
 			return onlyError(m.client.GetAndDelete(ctx, keys[0]))
 		})),
+		{"PUT, until a watch reports it", m.openWatch},
 	}
 }
 

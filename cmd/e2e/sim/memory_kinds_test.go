@@ -59,7 +59,7 @@ const (
 )
 
 // kindsThatFill names a kind for each budget: bodies, answers, values that are read ahead, and waiting batches.
-var kindsThatFill = []string{"write", "read", "batch of reads", pausing}
+var kindsThatFill = []string{"write", "transaction of reads", "batch of reads", pausing}
 
 func (d *dataset) restKinds() []memoryKind {
 	key, listing := " /v1/kv/"+d.prefix+"0?"+longTimeoutQuery, "GET /v1/kv?values=true&prefix="+d.prefix+"&"+longTimeoutQuery
