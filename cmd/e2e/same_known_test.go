@@ -52,7 +52,7 @@ var knownDifferences = []difference{
 	{
 		section: unreleased, words: "With `return_value=true`, a `DELETE` or a `PATCH`",
 		reason: "the release refused the new option",
-		was:    `unknown (query parameter|field) \\"return_value\\"`,
+		was:    `unknown query parameter \\"return_value\\"|return_value\\" is not a field`,
 	},
 	{
 		section: unreleased, words: "A transaction can increment counters", reason: "the release refused the line",

@@ -71,10 +71,7 @@ func (w *world) mixRequests() {
 			crowds = append(crowds, next)
 		}
 	}
-	if fillsBudgets {
-		s.beside(s.checkBudgetsAreFull)
-	}
-	s.runCrowds(crowds, common)
+	s.runCrowds(crowds, common, fillsBudgets)
 }
 
 // crowdsThatFill returns a crowd of slow clients for each budget. They have many addresses, because a single client
@@ -100,7 +97,6 @@ func (s *sharing) crowdsThatFill(common *memnet.Host) (crowds []*crowd) {
 // checkBudgetsAreFull fails if the mix of crowdsThatFill no longer tests what it is for.
 func (s *sharing) checkBudgetsAreFull() {
 	const mib, answerBytes = 1 << 20, 256 << 20 / 10 // see sizeGateway
-	s.sleep(stallTime - time.Second)
 	for name, limit := range map[string]int{
 		"http_body_bytes": answerBytes, "http_answer_bytes": 2 * answerBytes,
 		"read_ahead_bytes": answerBytes / 2, "held_batch_bytes": answerBytes,
@@ -159,7 +155,7 @@ func (s *sharing) randomCrowd(kind memoryKind, common *memnet.Host) *crowd {
 	return c
 }
 
-func (s *sharing) runCrowds(crowds []*crowd, common *memnet.Host) {
+func (s *sharing) runCrowds(crowds []*crowd, common *memnet.Host, fillsBudgets bool) {
 	before, resume, running := gatewayHeap(), time.Now().Add(stallTime), 0
 	hosts := map[*memnet.Host]bool{}
 	for _, c := range crowds {
@@ -179,7 +175,14 @@ func (s *sharing) runCrowds(crowds []*crowd, common *memnet.Host) {
 		}
 	}
 	s.sleep(stallTime - time.Second)
-	s.checkHeap(before, running)
+	isIdle := s.idles(100 * time.Millisecond)
+	if isIdle {
+		s.checkHeap(before, running)
+	}
+	if fillsBudgets {
+		s.check(truth, isIdle, "the heap was not checked, because values are still in transit")
+		s.checkBudgetsAreFull()
+	}
 	s.checkPrompt(common, "a small request", 100)
 	if len(hosts) == 1 {
 		s.checkPrompt(s.desk.Host, "the request of a second client", 10_000)
@@ -201,15 +204,13 @@ func (s *sharing) idles(d time.Duration) bool {
 	return s.network.Traffic().Bytes-before < 100<<10
 }
 
-// checkHeap compares the charges with the heap, once only slow clients and those behind them are left.
+// checkHeap compares the charges with the heap. Only slow clients and those behind them may be left.
 func (s *sharing) checkHeap(before, connections int) {
 	const caches, connection = 6 << 20, 256 << 10
-	if s.idles(100 * time.Millisecond) {
-		heap, charged := gatewayHeap()-before, s.metric(charges)
-		s.say("%d connections hold %d KiB, and are charged %d KiB", connections, heap>>10, charged>>10)
-		s.check(cost, heap <= charged*5/4+caches+connections*connection && charged <= maxCharged,
-			"the requests hold %d MiB, and are charged %d MiB", heap>>20, charged>>20)
-	}
+	heap, charged := gatewayHeap()-before, s.metric(charges)
+	s.say("%d connections hold %d KiB, and are charged %d KiB", connections, heap>>10, charged>>10)
+	s.check(cost, heap <= charged*5/4+caches+connections*connection && charged <= maxCharged,
+		"the requests hold %d MiB, and are charged %d MiB", heap>>20, charged>>20)
 }
 
 // checkPrompt sends requests with a body of this size, which must not wait for the slow clients.
