@@ -37,7 +37,8 @@ func timedCalls() []timedCall {
 	}
 	two := func(kind client.OpKind) func(_, _ []byte) []client.Op {
 		return func(key, value []byte) []client.Op {
-			return []client.Op{{Key: key, Value: value}, {Kind: kind, Key: fmt.Appendf(nil, "%sn", key), Value: []byte("1")}}
+			counter := client.Op{Kind: kind, Key: fmt.Appendf(nil, "%sn", key), Value: []byte("1"), Delta: 1}
+			return []client.Op{{Key: key, Value: value}, counter}
 		}
 	}
 	const record = `{"key":"@","value":"$"}` + "\n"
@@ -108,7 +109,8 @@ func timeCalls(t *testing.T, count int, call func(ctx context.Context, i int64) 
 
 // figureCalls times the writes that read first, or name a time of expiry, against a PUT or a plain transaction.
 func figureCalls(t *testing.T) {
-	rounds, count := setting(t, "KRING_FIGURES_TIMES", 5, strconv.Atoi), setting(t, "KRING_FIGURES_KEYS", 8000, strconv.Atoi)
+	rounds := setting(t, "KRING_FIGURES_TIMES", 5, strconv.Atoi)
+	count := setting(t, "KRING_FIGURES_KEYS", 8000, strconv.Atoi)
 	f := startProcesses(t, local.TopologySpec{Coordinators: 1, Nodes: 3, Gateways: 1})
 	target, err := bench.NewREST(bench.RESTConfig{Addresses: f.bases})
 	require.NoError(t, err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"time"
 	"unicode/utf8"
 
 	"github.com/kringdb/kring/gateway/internal/web/jsonout"
@@ -59,8 +60,7 @@ func (p *pageEncoder) add(item *client.Item, values bool) error {
 		text = append(text, ',')
 	}
 	text = append(text, "\n    "...)
-	usual := len(item.Key) > 0 && utf8.Valid(item.Key) && a.Expires.IsZero() &&
-		(!values || utf8.Valid(item.Value) && a.ContentEncoding == "" && len(a.Metadata) == 0)
+	usual := len(item.Key) > 0 && utf8.Valid(item.Key) && (!values || a.ContentEncoding == "" && len(a.Metadata) == 0)
 	if !usual {
 		encoded, err := json.MarshalIndent(viewKeyWithPlaceholder(*item, values), "    ", "  ")
 		if err != nil {
@@ -74,13 +74,20 @@ func (p *pageEncoder) add(item *client.Item, values bool) error {
 	text = strconv.AppendUint(append(text, ",\n      \"version\": "...), item.Version, 10)
 	text = strconv.AppendUint(append(text, ",\n      \"bytes\": "...), item.Size, 10)
 	if values {
-		p.JSON = append(text, ",\n      \"value\": "...)
-		p.AppendString(item.Value, jsontext.AppendWebString)
+		field, encoding := ",\n      \"value\": ", jsonout.Encoding(jsontext.AppendWebString)
+		if !utf8.Valid(item.Value) {
+			field, encoding = ",\n      \"value_base64\": ", nil
+		}
+		p.JSON = append(text, field...)
+		p.AppendString(item.Value, encoding)
 		text = p.JSON
 	}
 	if values && a.ContentType != "" {
 		text = append(text, ",\n      \"content_type\": "...)
 		text = jsontext.AppendWebString(text, jsontext.HeaderText(a.ContentType))
+	}
+	if !a.Expires.IsZero() {
+		text = append(a.Expires.UTC().AppendFormat(append(text, ",\n      \"expires\": \""...), time.RFC3339Nano), '"')
 	}
 	p.JSON = append(text, "\n    }"...)
 	return nil

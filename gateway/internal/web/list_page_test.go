@@ -29,6 +29,7 @@ func FuzzPageText(f *testing.F) {
 	f.Fuzz(func(t *testing.T, key, value, other string) {
 		for _, a := range []client.Attributes{
 			{}, {ContentType: other}, {ContentEncoding: other}, {Metadata: map[string]string{"value": other}}, {Expires: time.Unix(1e9, 0)},
+			{ContentType: other, Expires: time.UnixMilli(1e12 + 120)},
 		} {
 			for keys := range 4 {
 				item := client.Item{Key: []byte(key), Version: 7, Size: uint64(len(value)), Value: []byte(value), Attributes: a}
