@@ -98,3 +98,25 @@ func TestTimesOfExpiry(t *testing.T) {
 		expect("touch")
 	}
 }
+
+func TestTheRightToReadAllowsNoWriteThatReads(t *testing.T) {
+	h, tokens := start(t), newHolders(t)
+	for _, token := range tokens.list.Tokens {
+		token.Read = [][]byte{[]byte("prices/")}
+	}
+	tokens.use(h.server)
+	for key, allowed := range map[string]bool{"shop/a": true, "prices/a": false, "other": false} {
+		for _, call := range [][3]string{
+			{http.MethodDelete, "/v1/kv/" + key + "?return_value"},
+			{http.MethodPatch, "/v1/kv/" + key + "?ttl=1&return_value"},
+			{http.MethodPost, api.BatchPath, `{"op":"delete","return_value":true,"key":"` + key + `"}`},
+			{http.MethodPost, api.BatchPath + "?atomic", `{"op":"incr","by":0,"key":"` + key + `"}`},
+		} {
+			const secret = "7007007007"
+			h.twin.put(key, secret, client.Attributes{})
+			body := string(h.do(call[0], call[1], []byte(call[2]), "Authorization: Bearer "+tokens.secrets["narrow"]).body)
+			require.Equal(t, allowed, strings.Contains(body, secret), "%s: %s", call, body)
+			require.Equal(t, !allowed, strings.Contains(body, "forbidden"), "%s: %s", call, body)
+		}
+	}
+}

@@ -79,3 +79,21 @@ func TestDelPrefixWithoutLastLine(t *testing.T) {
 	require.Equal(t, exit.OutcomeUnknown, code)
 	require.Contains(t, errs, "after 256 keys")
 }
+
+func TestFlagsThatCouldLoseAValueOrAnExpiry(t *testing.T) {
+	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", "10") // the value breaks off
+		_, err := io.WriteString(w, "half")
+		require.NoError(t, err)
+	})
+	const expires = " --expires=2030-01-31T18:00:00Z"
+	for args, want := range map[string]int{
+		"del k --return-value": exit.OutcomeUnknown, "del --prefix k --return-value": exit.Usage,
+		"put k v --expires=": exit.Usage, "incr k --expires=0001-01-01T00:00:00Z": exit.Usage,
+		"put k v --ttl=1h" + expires: exit.Usage, "touch k none" + expires: exit.Usage,
+	} {
+		code, out, errs := kring(append(strings.Fields(args), "--addr="+address)...)
+		require.Equal(t, want, code, "%s: %s", args, errs)
+		require.Empty(t, out, args)
+	}
+}

@@ -13,24 +13,24 @@ import (
 // The scenes of this file return values from writes, increment in transactions, and name times of expiry.
 
 func (r *round) restWriteOptions() {
-	value, once := r.value("a"), "Idempotency-Key: "+r.prefix
+	value, once := r.value("a"), []string{"Idempotency-Key", r.prefix}
 	expires := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
 	r.call(201, "PUT", r.path("a")+"?expires="+expires, value)
 	r.equal(value, r.call(200, "PATCH", r.path("a")+"?ttl=2h&return_value=true", "").body)
 	for range 2 {
-		r.equal(value, r.call(200, "DELETE", r.path("a")+"?return_value=true", "", once).body)
+		r.equal(value, r.call(200, "DELETE", r.path("a")+"?return_value=true", "", once...).body)
 	}
-	r.call(422, "DELETE", r.path("a"), "", once)
+	r.call(422, "DELETE", r.path("a"), "", once...)
 	r.call(404, "DELETE", r.path("a")+"?return_value=true", "")
 
 	inRound := strings.NewReplacer("@", r.prefix).Replace
 	for range 2 {
 		body := inRound(`{"key":"@order","value":"paid"}` + "\n" + `{"op":"incr","key":"@n","by":3}`)
-		r.contains(r.call(200, "POST", api.BatchPath+"?atomic=true", body, once).body, `"number":3`)
+		r.contains(r.call(200, "POST", api.BatchPath+"?atomic=true", body, once...).body, `"number":3`)
 
 		body = inRound(fmt.Sprintf(`{"op":"touch","key":"@order","expires":%q,"return_value":true}`, expires) +
 			"\n" + `{"op":"delete","key":"@order","return_value":true}`)
-		answers := linesOf[api.BatchAnswer](r, r.call(200, "POST", api.BatchPath, body, once).body)
+		answers := linesOf[api.BatchAnswer](r, r.call(200, "POST", api.BatchPath, body, once...).body)
 		r.equal(2, len(answers))
 		for _, a := range answers {
 			if a.Code != "" {
