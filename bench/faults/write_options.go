@@ -65,7 +65,8 @@ func (r *REST) GetAndTouch(ctx context.Context, key string, expires time.Time, i
 		query = expiresQuery(expires)
 	}
 	return r.send(ctx, bench.Request{
-		Method: http.MethodPatch, Key: []byte(key), Query: query + "&return_value=true", Header: onceHeader(idempotencyKey),
+		Method: http.MethodPatch, Key: []byte(key), Query: query + "&return_value=true",
+		Header: onceHeader(idempotencyKey),
 	})
 }
 

@@ -51,7 +51,10 @@ func timedCalls() []timedCall {
 		{"read that renews", false, http.MethodPatch, "ttl=1h&return_value=true", "", one(client.OpGetAndTouch)},
 		{"delete that returns", false, http.MethodDelete, "return_value=true", "", one(client.OpGetAndDelete)},
 		{"transaction", true, http.MethodPost, "atomic=true", record + `{"key":"@n","value":"1"}`, two(client.OpPut)},
-		{"with an increment", false, http.MethodPost, "atomic=true", record + `{"op":"incr","key":"@n"}`, two(client.OpIncr)},
+		{
+			"with an increment", false, http.MethodPost, "atomic=true", record + `{"op":"incr","key":"@n"}`,
+			two(client.OpIncr),
+		},
 	}
 }
 

@@ -108,7 +108,8 @@ func (c *Client) Incr(ctx context.Context, key []byte, delta int64, ttl time.Dur
 	}
 	number, err := strconv.ParseInt(string(answer.Value), 10, 64)
 	if err != nil {
-		return 0, answer, fmt.Errorf("the gateway answered %.100q and not a number: is it a Kring gateway?", answer.Value)
+		return 0, answer, fmt.Errorf("the gateway answered %.100q and not a number: is it a Kring gateway?",
+			answer.Value)
 	}
 	return number, answer, nil
 }

@@ -81,7 +81,9 @@ func TestTimesOfExpiry(t *testing.T) {
 	h.twin.put("PATCH", "1", client.Attributes{})
 	for method, query := range map[string]string{"PUT": "?", "POST": "?incr=1&", "PATCH": "?"} {
 		target := "/v1/kv/" + method + query + "expires="
-		for _, wrong := range []string{"", "null", "60", "0001-01-01T00:00:00Z", "2999-01-01T00:00:00Z", text + "&ttl=1"} {
+		for _, wrong := range []string{
+			"", "null", "60", "0001-01-01T00:00:00Z", "2999-01-01T00:00:00Z", text + "&ttl=1",
+		} {
 			require.Equal(t, 400, h.do(method, target+wrong, nil).StatusCode, target+wrong)
 		}
 		require.Less(t, h.do(method, target+text, nil, "Idempotency-Key: u").StatusCode, 300)
@@ -114,7 +116,8 @@ func TestTheRightToReadAllowsNoWriteThatReads(t *testing.T) {
 		} {
 			const secret = "7007007007"
 			h.twin.put(key, secret, client.Attributes{})
-			body := string(h.do(call[0], call[1], []byte(call[2]), "Authorization: Bearer "+tokens.secrets["narrow"]).body)
+			header := "Authorization: Bearer " + tokens.secrets["narrow"]
+			body := string(h.do(call[0], call[1], []byte(call[2]), header).body)
 			require.Equal(t, allowed, strings.Contains(body, secret), "%s: %s", call, body)
 			require.Equal(t, !allowed, strings.Contains(body, "forbidden"), "%s: %s", call, body)
 		}

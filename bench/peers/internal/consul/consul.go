@@ -157,7 +157,8 @@ func (s store) List(ctx context.Context, l bench.Listing, visit func(key, value 
 // transact returns conflict if a key is absent or has another index.
 func (s store) transact(ctx context.Context, ops []operation) (results []operation, conflict bool, _ error) {
 	var answer struct{ Results []operation }
-	status, err := s.Call(ctx, bench.Request{Method: http.MethodPut, Path: "/v1/txn", Query: "consistent"}, ops, &answer)
+	request := bench.Request{Method: http.MethodPut, Path: "/v1/txn", Query: "consistent"}
+	status, err := s.Call(ctx, request, ops, &answer)
 	return answer.Results, status == http.StatusConflict, err
 }
 

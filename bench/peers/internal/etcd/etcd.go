@@ -55,23 +55,7 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 	if err != nil {
 		return nil, err
 	}
-	var version, leader string
-	err = g.AwaitReady(ctx, "etcd has no leader", func(ctx context.Context) error {
-		for _, e := range endpoints {
-			status, err := client.Status(ctx, e)
-			if err != nil {
-				return err
-			}
-			if status.Leader == 0 {
-				return errors.New("a member knows no leader")
-			}
-			version = status.Version
-			if status.Leader == status.Header.MemberId {
-				leader = e
-			}
-		}
-		return nil
-	})
+	leader, version, err := awaitLeader(ctx, g, client)
 	if err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
@@ -98,6 +82,27 @@ func Open(ctx context.Context, s experiment.Setup) (running *experiment.Running,
 		return running, errors.Join(err, client.Close())
 	}
 	return running, nil
+}
+
+// awaitLeader returns the endpoint of the leader once every member knows one.
+func awaitLeader(ctx context.Context, g *process.Group, client *clientv3.Client) (leader, version string, err error) {
+	err = g.AwaitReady(ctx, "etcd has no leader", func(ctx context.Context) error {
+		for _, e := range client.Endpoints() {
+			status, err := client.Status(ctx, e)
+			if err != nil {
+				return err
+			}
+			if status.Leader == 0 {
+				return errors.New("a member knows no leader")
+			}
+			version = status.Version
+			if status.Leader == status.Header.MemberId {
+				leader = e
+			}
+		}
+		return nil
+	})
+	return leader, version, err
 }
 
 type store struct {
