@@ -209,7 +209,8 @@ func (a *allCalls) requireNoPages(t *testing.T) {
 	}))
 }
 
-var lateInRedis = regexp.MustCompile(`^-(UNAVAILABLE|UNCERTAIN) .*(deadline|allow more time|spent their time)`)
+// lateInRedis matches the errors at the end of a command's time. Their text is that of the last attempt.
+var lateInRedis = regexp.MustCompile(`^-(UNAVAILABLE|UNCERTAIN) `)
 
 // playOnHealthyCluster runs all scenes. The calls take turns between a gateway with TLS and one without.
 func playOnHealthyCluster(t *testing.T) *allCalls {
