@@ -26,6 +26,8 @@ const (
 	diskBoundReads, diskBoundSamples = 4, 16
 	// Reads and background work explain slower syncs if they wait for the device for so much of the time.
 	busyDiskQueuedPercent = 10
+	// maxDiskQueueDelay also applies to callers with a long timeout, so that it leaves time for those with a short one.
+	maxDiskQueueDelay = 500 * time.Millisecond
 )
 
 // errNotInMemory means that a read would have to wait for the disk.
@@ -73,7 +75,7 @@ func (d *diskReads) likelyToWait() bool {
 // checkQueueDelay returns Busy for a request that would spend more than half its time in the queue.
 func (d *diskReads) checkQueueDelay(req *kringv1.Request) *kverr.Error {
 	_, waited := d.requestPool.Load()
-	if waited <= min(time.Duration(deadline(req, 0))/2, maxBacklogDelay) || req.Reservation != 0 {
+	if waited <= min(time.Duration(deadline(req, 0))/2, maxDiskQueueDelay) || req.Reservation != 0 {
 		return nil
 	}
 	return d.refuseAsBusy()
@@ -81,7 +83,7 @@ func (d *diskReads) checkQueueDelay(req *kringv1.Request) *kverr.Error {
 
 func (d *diskReads) refuseAsBusy() *kverr.Error {
 	d.refusedCount.Add(1)
-	return kverr.Retry(kverr.Busy, maxBacklogDelay/2,
+	return kverr.Retry(kverr.Busy, maxDiskQueueDelay/2,
 		"this node's disk cannot keep up with the reads: send fewer requests, or give the node more memory")
 }
 

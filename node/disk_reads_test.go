@@ -274,7 +274,7 @@ func TestVirtualOverloadedDiskRefusesEarly(t *testing.T) {
 		for i := range 400 {
 			callers.Go(func() { get(coldKey(i)) })
 		}
-		<-time.After(maxBacklogDelay + readTakes)
+		<-time.After(maxDiskQueueDelay + readTakes)
 		assert.Zero(t, inReads(func() {
 			assert.Equal(t, kverr.Busy, get(coldKey(500)))
 			assert.Zero(t, get(hotKey))

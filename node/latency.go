@@ -73,8 +73,8 @@ func (n *Node) recordLatencyAndFailure(r *request) {
 		if r.directClientRequests > 0 {
 			n.directClientLatencies.observe(time.Duration(now-r.arrivedAt), uint64(r.directClientRequests))
 		}
-		if r.mutation != nil && r.response.Code == 0 {
-			n.overload.backlog.Observe(time.Duration(now), time.Duration(now-r.arrivedAt), r.inFlightAtArrival)
+		if r.mutation != nil && r.response.Code == 0 && r.mutation.entry.Attempt != 0 && !r.mutation.propose.Parked {
+			n.overload.intake.Observe(time.Duration(now), time.Duration(now-r.arrivedAt), r.inFlightAtArrival)
 		}
 	}
 	switch r.response.Code {

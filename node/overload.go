@@ -12,38 +12,61 @@ import (
 	"github.com/kringdb/kring/ring/concern"
 )
 
-// loadShedder refuses the writes that the node could not answer in time.
+// loadShedder tells the clients how much the node takes, and refuses the writes that it could not answer in time.
 //
-// Each client limits its own requests, and lets the others wait where they cost the node nothing. But the limits of many
-// clients add up. Reads from memory need no such check: the node answers them at once, so their queue is in their
-// own stream. diskReads refuses the others.
+// Each client keeps within its grant, and lets the excess wait where it costs the node nothing. Reads from memory need no
+// refusals: the node answers them at once, so their queue is in their own stream. diskReads refuses the others.
 type loadShedder struct {
-	backlog       admission.Backlog
+	intake        admission.Intake
 	refusedCount  atomic.Uint64
 	report        admission.OverloadReport
 	repeatCredits repeatCredits
 }
 
-// maxBacklogDelay bounds the backlog also for callers with a long timeout, so that it leaves time for those with a
-// short one.
-const maxBacklogDelay = 500 * time.Millisecond
+// clockMillis is never 0.
+func clockMillis(t replica.Time) uint64 { return uint64(time.Duration(t).Milliseconds()) + 1 }
 
-// admitWrite returns Busy for a write that would spend more than half its time behind the others. It spares a stream with
-// less than its share of the node's requests.
-//
-// The pause that it asks for is the budget of retries: a client repeats each write at most about twice within the time
-// that the node needs for its backlog.
-func (l *loadShedder) admitWrite(s *session, req *kringv1.Request, at replica.Time, onStream int64) *kverr.Error {
-	if !isMutation(req.Op) || req.Reservation != 0 {
+func (l *loadShedder) addGrant(frame *kringv1.BatchResponse, now replica.Time, ages *frameAges) {
+	g := l.intake.Grant(time.Duration(now), time.Duration(ages.least.Load()))
+	frame.ClockMillis, frame.HorizonMillis = clockMillis(now), millis(g.Horizon)
+	frame.Drain, frame.SlowWrites = g.Drain, g.SlowWrites
+}
+
+// frameAges measures the way of a stream's frames.
+type frameAges struct {
+	// latest is how long ago the present frame was sent, plus the least time that answers need; 0: it is not known.
+	latest   time.Duration
+	measured bool
+	least    atomic.Int64 // the round trip to the client
+}
+
+func (a *frameAges) observe(frame *kringv1.BatchRequest, now replica.Time) {
+	if a.latest = 0; frame.SentAtMillis == 0 {
+		return
+	}
+	a.latest = time.Duration(clockMillis(now)-min(frame.SentAtMillis, clockMillis(now))) * time.Millisecond
+	if !a.measured || int64(a.latest) < a.least.Load() {
+		a.measured = true
+		a.least.Store(int64(a.latest))
+	}
+}
+
+// admitWrite takes the age of its frame from the timeout of a write. It returns Busy if the caller has given up, or
+// would before the node has worked off so many requests.
+func (l *loadShedder) admitWrite(req *kringv1.Request, age time.Duration, ahead int64) *kverr.Error {
+	if req.Attempt == 0 { // only writes count their attempts
 		return nil
 	}
-	ahead := s.node.inFlight.Load()
-	wait := l.backlog.EstimateWait(time.Duration(at), ahead)
-	if wait == 0 || wait <= min(time.Duration(deadline(req, 0))/2, maxBacklogDelay) || onStream*s.node.openSessions.Load() < ahead/2 {
-		return nil
+	left := time.Duration(deadline(req, 0)) - age
+	if left < time.Millisecond {
+		return kverr.Retry(kverr.Busy, busyRetryAfter, "the write has reached the node too late: nothing was written")
 	}
-	l.refusedCount.Add(1)
-	return kverr.Retry(kverr.Busy, min(wait, maxBacklogDelay)/2, "this node is overloaded: nothing was written; send fewer requests")
+	req.TimeoutMillis = millis(left)
+	if latency := l.intake.ExpectedLatency(ahead); left < latency*3/2 && req.Reservation == 0 {
+		l.refusedCount.Add(1)
+		return kverr.Retry(kverr.Busy, latency/2, "this node is overloaded: nothing was written; send fewer requests")
+	}
+	return nil
 }
 
 func (l *loadShedder) concerns(now time.Time, meter *traffic.Meter) []*kringv1.Concern {

@@ -60,7 +60,7 @@ type responseSink interface {
 //     cannot use up the limit that all clients share.
 //
 // The limits are in Config: by default 4,096 requests on a stream, and 16,384 or 64 MiB on the node.
-func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at replica.Time) *kverr.Error {
+func (s *session) admit(r *request, req *kringv1.Request, partitions uint32) *kverr.Error {
 	n := s.node
 	r.inFlightBytes = requestBytes(req)
 	onStream := s.inFlight.Add(1)
@@ -103,7 +103,7 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 	if full := n.diskReader().nodeWithoutSpace(r, req); full != "" && r.fenceErr == nil {
 		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", full)
 	}
-	if err := n.overload.admitWrite(s, req, at, onStream); err != nil {
+	if err := n.overload.admitWrite(req, s.ages.latest, n.inFlight.Load()); err != nil {
 		return err
 	}
 	r.countedInFlight = true
@@ -289,6 +289,7 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 type eventBatch struct {
 	reads     []replica.Read
 	proposals []*replica.Propose
+	parked    []uint64 // set by submitBatch: the IDs of those that wait for a lock or a handover
 }
 
 // prepareRequest adds a request to b, or leaves it to a pool if it is a read that must wait for the disk. For any other read, it
@@ -324,10 +325,14 @@ func (n *Node) submitBatch(b *eventBatch) {
 	b.proposals = n.prefetchProposalStates(b.proposals)
 	n.engine.withCore(func(t replica.Time, core *replica.Core) {
 		for i := range b.reads {
-			core.Step(t, &b.reads[i])
+			if core.Step(t, &b.reads[i]); b.reads[i].Result == replica.ReadWaits {
+				b.parked = append(b.parked, b.reads[i].Token.(*request).response.Id)
+			}
 		}
 		for _, p := range b.proposals {
-			core.Step(t, p)
+			if core.Step(t, p); p.Parked {
+				b.parked = append(b.parked, p.Token.(*request).response.Id)
+			}
 		}
 	})
 	for i := range b.reads {

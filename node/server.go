@@ -51,7 +51,7 @@ func (n *Node) Single(ctx context.Context, req *kringv1.Request) (*kringv1.Respo
 	r := &request{sink: one, req: req, mutation: new(mutation)}
 	r.response.Id = req.Id
 	at := n.cfg.Clock()
-	if refusal := s.admit(r, req, n.partitionCount(), at); refusal != nil {
+	if refusal := s.admit(r, req, n.partitionCount()); refusal != nil {
 		r.refuse(refusal)
 		return &r.response, nil
 	}

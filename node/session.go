@@ -37,13 +37,17 @@ type session struct {
 	mu             sync.Mutex
 	sentCond       sync.Cond // signalled when sendQueue gets shorter; uses mu
 	sendQueue      []*request
-	sendQueueBytes int // encoded size
+	sendQueueBytes int      // encoded size
+	parked         []uint64 // for the next frame
 	sending        bool
 	closed         bool
 
-	frame  kringv1.BatchResponse // being sent; used only by the goroutine that has set sending
-	batch  []*request
-	events eventBatch // used only by the receiving goroutine
+	frame kringv1.BatchResponse // being sent; used only by the goroutine that has set sending
+	batch []*request
+
+	// Only the receiving goroutine uses these.
+	events eventBatch
+	ages   frameAges // any goroutine may read its least
 }
 
 const (
@@ -138,6 +142,7 @@ func (s *session) handleFrame(frame *kringv1.BatchRequest) bool {
 	b := &s.events
 	partitions := n.partitionCount()
 	at := n.cfg.Clock()
+	s.ages.observe(frame, at)
 	// Two allocations for each frame. They live until the last request of the frame is answered.
 	requests, mutated := make([]request, len(frame.Requests)), make([]mutation, countMutations(frame))
 	unsent := 0
@@ -147,7 +152,7 @@ func (s *session) handleFrame(frame *kringv1.BatchRequest) bool {
 			r.mutation, mutated = &mutated[0], mutated[1:]
 		}
 		r.sink, r.req, r.response.Id = s, req, req.Id
-		if refusal := s.admit(r, req, partitions, at); refusal != nil {
+		if refusal := s.admit(r, req, partitions); refusal != nil {
 			r.refuse(refusal)
 			continue
 		}
@@ -159,15 +164,25 @@ func (s *session) handleFrame(frame *kringv1.BatchRequest) bool {
 		}
 		unsent += n.prepareRequest(b, r, req, at)
 		if unsent > maxFrameBytes {
-			n.submitBatch(b)
-			s.flush(1)
-			if !s.waitForQueueSpace() {
+			if !s.submitAndFlush() {
 				return false
 			}
 			unsent, at = 0, n.cfg.Clock()
 		}
 	}
-	n.submitBatch(b)
+	return s.submitAndFlush()
+}
+
+// submitAndFlush passes the prepared requests to the protocol, and sends what is ready. It reports whether the stream
+// is still open.
+func (s *session) submitAndFlush() bool {
+	b := &s.events
+	s.node.submitBatch(b)
+	if len(b.parked) > 0 {
+		s.mu.Lock()
+		s.parked, b.parked = append(s.parked, b.parked...), b.parked[:0]
+		s.mu.Unlock()
+	}
 	s.flush(1)
 	return s.waitForQueueSpace()
 }
@@ -241,7 +256,7 @@ func (s *session) flush(frames int) {
 		return
 	}
 	s.sending = true
-	for len(s.sendQueue) > 0 && frames > 0 && !s.closed {
+	for len(s.sendQueue)+len(s.parked) > 0 && frames > 0 && !s.closed {
 		frames--
 		s.fillNextFrame()
 		s.mu.Unlock()
@@ -255,7 +270,7 @@ func (s *session) flush(frames int) {
 		}
 	}
 	s.sending = false
-	rest := len(s.sendQueue) > 0
+	rest := len(s.sendQueue)+len(s.parked) > 0 && !s.closed
 	s.mu.Unlock()
 	if rest {
 		wake(s.writerWake)
@@ -279,6 +294,8 @@ func (s *session) fillNextFrame() {
 	s.sendQueue = s.sendQueue[:rest]
 	s.sendQueueBytes -= bytes
 	s.frame.WaitsForDisk = s.node.diskReads.likelyToWait()
+	s.frame.Parked, s.parked = s.parked, nil
+	s.node.overload.addGrant(&s.frame, s.node.cfg.Clock(), &s.ages)
 	clear(s.frame.Responses)
 	s.frame.Responses = s.frame.Responses[:0]
 	for _, r := range s.batch {

@@ -33,7 +33,8 @@ func NewUncappedBudget(limit int64) *Budget {
 func newBudget(limit int64, maxPerClient func(free int64) int64) *Budget {
 	b := &Budget{limit: limit, maxPerClient: maxPerClient}
 	b.smallHolderLimit = int(limit / smallHolderDivisor)
-	b.init(b)
+	b.init(b, newFloods(), new(counts))
+	b.trackLeaks()
 	return b
 }
 
@@ -66,7 +67,7 @@ func (b *Budget) Charge(caller Caller, n int) {
 	b.used.Add(int64(n))
 	if n < 0 {
 		now := b.now()
-		b.recordServed(now)
+		b.pauses.recordServed(now)
 		b.dropIfIdle(c)
 		b.admitWaiters(now)
 	}
@@ -115,8 +116,6 @@ func (b *Budget) allocate(t Ticket) Ticket {
 }
 
 func (b *Budget) deallocate(_ time.Duration, t Ticket, _ bool) { b.used.Add(-int64(t.cost)) }
-
-func (*Budget) advance(time.Duration, bool) {}
 
 // Cost returns what the ticket holds.
 func (t *Ticket) Cost() int { return t.cost }

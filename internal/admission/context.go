@@ -5,19 +5,31 @@ import "context"
 type (
 	admittedKey  struct{}
 	callerKey    struct{}
+	turnKey      struct{}
 	meterKey     struct{}
 	readAheadKey struct{}
 	costlyKey    struct{}
 )
 
-// WithAdmitted returns a context for the calls of a server that has gates of its own. Later gates let those calls pass:
-// a second queue would hide the latency that the first gate measures.
+// WithAdmitted returns a context for the calls of a server that has gates of its own. The Go client lets those calls
+// pass.
 func WithAdmitted(ctx context.Context) context.Context {
 	return context.WithValue(ctx, admittedKey{}, true)
 }
 
 // Admitted reports whether ctx comes from WithAdmitted.
 func Admitted(ctx context.Context) bool { return ctx.Value(admittedKey{}) != nil }
+
+// WithTurn returns a context whose calls tell t what the nodes grant, and end it if they must wait.
+func WithTurn(ctx context.Context, t *Turn) context.Context {
+	return context.WithValue(ctx, turnKey{}, t)
+}
+
+// TurnOf returns the turn of WithTurn, or nil.
+func TurnOf(ctx context.Context) *Turn {
+	t, _ := ctx.Value(turnKey{}).(*Turn)
+	return t
+}
 
 // callerContext takes one allocation, where context.WithValue would take two.
 type callerContext struct {

@@ -1,93 +1,262 @@
 package admission
 
-import "time"
+import (
+	"context"
+	"hash/maphash"
+	"maps"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
 
-// Gate limits the work in progress, so that admitted requests are served quickly. It is safe for concurrent use.
+	"github.com/kringdb/kring/ring"
+)
+
+// Kind separates requests of which one kind can be held up while the others are not.
+type Kind uint8
+
+// The kinds of lanes.
+const (
+	Read Kind = iota
+	Write
+	Listing
+)
+
+// Lane names the requests that wait for the same nodes. With only a Kind, it has those that need any nodes.
+type Lane struct {
+	Kind   Kind
+	node   ring.NodeID
+	inSync uint64 // a hash of the nodes for which a small write waits; 0: the requests differ in their work
+}
+
+var laneSeed = maphash.MakeSeed()
+
+// LaneOf returns the lane of a request that node serves for p. Large values have their own, because they may also wait
+// for the network.
+func LaneOf(kind Kind, node ring.NodeID, p *ring.Partition, cost int) Lane {
+	l := Lane{Kind: kind, node: node}
+	for i := 0; kind == Write && cost <= maxSmallCost && i < len(p.InSync); i++ {
+		l.inSync += maphash.String(laneSeed, string(p.InSync[i].Node))
+	}
+	return l
+}
+
+// Gates has a gate for each lane of one sender. It is safe for concurrent use.
+type Gates struct {
+	*floods
+	counts [Listing + 1]counts
+	// All full lanes drain together, because the nodes share their work as replicas.
+	drainUntil atomic.Int64
+
+	mu     sync.RWMutex
+	byLane map[Lane]*gate
+}
+
+// NewGates returns open gates.
+func NewGates() *Gates { return &Gates{floods: newFloods(), byLane: map[Lane]*gate{}} }
+
+func (s *Gates) gate(l Lane) *gate {
+	s.mu.RLock()
+	g := s.byLane[l]
+	s.mu.RUnlock()
+	if g != nil {
+		return g
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byLane[l] == nil {
+		maps.DeleteFunc(s.byLane, func(_ Lane, g *gate) bool { // lanes end when replicas move
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			return len(g.clients) == 0 && g.now()-g.activeAt > maxWait
+		})
+		g = &gate{drainUntil: &s.drainUntil, fresh: true, grant: new(Grant)}
+		g.floor, g.limit = mixedWindow, minInFlight
+		if l.inSync != 0 {
+			g.floor = 1
+		}
+		g.init(g, s.floods, &s.counts[l.Kind])
+		g.trackLeaks()
+		s.byLane[l] = g
+	}
+	return s.byLane[l]
+}
+
+// Enter waits for the request's turn. The errors are those of Budget.Acquire.
+func (s *Gates) Enter(ctx context.Context, l Lane, r Request) (*Turn, error) {
+	ticket, err := s.gate(l).Acquire(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return &Turn{ticket: ticket, flight: ticket.flight}, nil
+}
+
+// ShouldRefuse is Budget.ShouldRefuse for a lane.
+func (s *Gates) ShouldRefuse(l Lane, r *Request, wouldWait bool) (pause time.Duration, refused bool) {
+	return s.gate(l).ShouldRefuse(r, wouldWait)
+}
+
+// Stats returns the figures of all lanes of a kind.
+func (s *Gates) Stats(kind Kind) Stats { return s.counts[kind].stats() }
+
+// Limit returns the cost that may be in progress in all lanes of a kind.
+func (s *Gates) Limit(kind Kind) (sum int) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for l, g := range s.byLane {
+		if l.Kind == kind {
+			g.mu.Lock()
+			sum += g.window()
+			g.mu.Unlock()
+		}
+	}
+	return sum
+}
+
+// gate keeps in flight what its lane answers within the horizon that the node has granted.
 //
-// A request counts only during the window in which it was admitted, and the next one. If it takes longer, it waits for
-// something of its own, such as a failover or a lock, and must not keep other requests out.
-type Gate struct {
+// Invariant: time alone never makes room, except for one probe in each minPause without an answer. So a lane that slows
+// down gets fewer requests, and never more.
+type gate struct {
 	queues
-	limit          adaptiveLimit
-	window         int64 // the number of the present window
-	windowStart    time.Duration
-	inFlight       int           // the cost in progress, of this window and the one before
-	windowInFlight int           // the part of inFlight from this window
-	lastLagSample  time.Duration // set by ObserveLag
+	grant        *Grant
+	drainUntil   *atomic.Int64
+	floor, limit int
+	least        time.Duration // the latency without a queue
+	fresh        bool          // no request has ended since the lane was idle
+
+	inFlight   int // the cost of the requests of this generation
+	generation int // rises when a probe has overtaken all requests in flight
+	delivered  int // the cost of all answered requests
+
+	admittedAt, activeAt time.Duration // when a request last began, and when one last ended or began alone
+	measuredAt           time.Duration // when setLimit was called
+	deliveredBefore      int           // delivered at measuredAt
 }
 
-// NewGate returns an open gate.
-func NewGate() *Gate { return newGate(minLimit) }
-
-// NewNodeGate returns an open gate for the reads or the writes that go to one node. The two together always admit what the node
-// does not take for a backlog. A busy node works in batches, so it would serve fewer requests no faster.
-func NewNodeGate() *Gate { return newGate(int(minBacklog / 2)) }
-
-func newGate(floor int) *Gate {
-	g := &Gate{limit: adaptiveLimit{value: max(initialLimit, floor), floor: floor, targetLatency: minTargetLatency, round: 1}}
-	g.init(g)
-	return g
+// flight is the state of a gate when it admitted a request.
+type flight struct {
+	ahead, delivered, generation int
+	inDrain, isProbe             bool
+	grant                        atomic.Pointer[Grant] // came with the answer; nil: none did
 }
 
-// Limit returns the cost that may be in progress.
-func (g *Gate) Limit() int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.limit.value
+func (g *gate) horizon() time.Duration { return max(g.grant.Horizon, minHorizon, 2*g.least) }
+
+func (g *gate) drains() bool {
+	return g.latency > g.horizon()/2 && int64(g.now()) < g.drainUntil.Load()
 }
 
-// ObserveLag takes a sample of how long a request has waited before the server read it. A server without enough CPU time has
-// its queue there, where no client gets its share. So the gate then admits less, until the requests wait at the gate.
-func (g *Gate) ObserveLag(waited time.Duration) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.lag, g.lagUntil, g.lastLagSample = min(g.lastLagSample, waited), 0, waited // a single request may have waited behind another one of its connection
-	if g.lag >= minLag {
-		g.lagUntil = g.now() + lagDuration
+// stalls reports whether the lane has answered nothing within the horizon. One request may be late for its own reasons.
+func (g *gate) stalls() bool { return g.inFlight > 1 && g.now()-g.activeAt > g.horizon() }
+
+func (g *gate) window() int {
+	switch {
+	case g.grant.Roomy:
+		return max(g.limit, initialWindow)
+	case g.stalls():
+		return g.floor
+	case g.fresh:
+		return max(g.limit, initialWindow)
+	case g.drains():
+		return max(g.limit/drainDivisor, g.floor)
 	}
+	return max(g.limit, g.floor)
 }
 
-func (g *Gate) fits(held, _ int) bool {
+func (g *gate) wantsProbe() bool { return g.now()-max(g.activeAt, g.admittedAt) >= minPause }
+
+func (g *gate) fits(held, _ int) bool {
 	// A client without any request in progress does not wait for the long requests of a few others.
-	if others := len(g.clients) - 1; held == 0 && 0 < others && others < minInFlight {
-		return true
-	}
-	if g.lagUntil != 0 && g.now() < g.lagUntil {
-		return g.inFlight < max(g.limit.value/lagLimitDivisor, minLimit)
-	}
-	return g.inFlight < g.limit.value
+	others := len(g.clients) - 1
+	return g.inFlight < g.window() || held == 0 && 0 < others && others < minInFlight || g.wantsProbe()
 }
 
-func (g *Gate) allocate(t Ticket) Ticket {
-	t.cost, t.window = min(t.cost, g.limit.value/minInFlight), g.window
-	g.inFlight, g.windowInFlight = g.inFlight+t.cost, g.windowInFlight+t.cost
-	g.limit.peakInFlight = max(g.limit.peakInFlight, g.inFlight)
-	if t.waiter != nil && g.inFlight >= g.limit.value { // others do not show what the limit does
-		t.waiter.round = g.limit.round
+func (g *gate) allocate(t Ticket) Ticket {
+	if g.inFlight == 0 {
+		g.fresh, g.activeAt = g.fresh || t.admittedAt-g.activeAt > g.horizon(), t.admittedAt
 	}
+	t.cost = min(t.cost, max(g.window()/minInFlight, 1))
+	t.flight = &flight{
+		ahead: g.inFlight, delivered: g.delivered, generation: g.generation,
+		inDrain: g.drains(), isProbe: t.admittedAt-g.activeAt >= minPause,
+	}
+	g.inFlight, g.admittedAt = g.inFlight+t.cost, t.admittedAt
 	return t
 }
 
-func (g *Gate) deallocate(now time.Duration, t Ticket, served bool) {
-	if t.window >= g.window-1 {
-		g.inFlight -= t.cost
+func (g *gate) deallocate(now time.Duration, t Ticket, served bool) {
+	f, took := t.flight, now-t.admittedAt
+	if grant := f.grant.Load(); grant != nil {
+		if g.grant = grant; grant.Drain {
+			g.drainUntil.Store(int64(now + 2*took))
+		}
 	}
-	if t.window == g.window {
-		g.windowInFlight -= t.cost
-	}
-	if !served {
+	if g.activeAt, g.fresh = now, false; f.generation != g.generation {
 		return
 	}
-	g.limit.servedCost += t.cost
-	if w := t.waiter; w != nil && w.round == g.limit.round {
-		g.limit.samples = append(g.limit.samples, now-w.admittedAt)
+	g.inFlight -= t.cost
+	if served && f.isProbe && f.delivered == g.delivered && took < g.horizon()/2 {
+		g.generation, g.inFlight = g.generation+1, 0 // the others wait for something of their own
+	}
+	if served {
+		g.delivered += t.cost
+		// Few requests form no queue on the way, so their latency is that of the distance, unless the node is slow.
+		if took < g.least || !g.grant.SlowWrites && f.ahead < mixedWindow || g.least == 0 {
+			g.least = took
+		}
+	}
+	if !f.inDrain {
+		g.measure(now, took, g.delivered-f.delivered, served)
 	}
 }
 
-func (g *Gate) advance(now time.Duration, queued bool) {
-	g.limit.advance(now, queued)
-	if now-g.windowStart >= g.limit.stuckLatency() {
-		g.window, g.windowStart = g.window+1, now
-		g.inFlight, g.windowInFlight = g.windowInFlight, 0
+// measure sets the limit from a request, during which so much was answered.
+func (g *gate) measure(now, took time.Duration, answered int, served bool) {
+	// The window at most doubles with each round trip, because a few quick answers say little about the rate. The root
+	// lets small windows gain on large ones, so that the senders of one node get similar shares.
+	horizon := g.horizon()
+	measured := scale(answered+int(2*math.Sqrt(float64(answered))), horizon, max(took, horizon/2))
+	switch passed := now - g.measuredAt; {
+	case took > horizon:
+		g.setLimit(now, measured)
+	case served && passed > horizon: // a window that is not used proves nothing
+		g.setLimit(now, max(g.limit/2, scale(g.delivered-g.deliveredBefore, horizon, passed)))
+	}
+	if served {
+		g.limit, g.latency = max(g.limit, measured), took
+	}
+}
+
+func (g *gate) setLimit(now time.Duration, limit int) {
+	g.limit, g.measuredAt, g.deliveredBefore = limit, now, g.delivered
+}
+
+func scale(n int, by, over time.Duration) int { return int(time.Duration(n) * by / over) }
+
+// Turn is a request's place in a window. It is safe for concurrent use. A nil Turn does nothing.
+type Turn struct {
+	ticket Ticket
+	flight *flight
+	ended  atomic.Bool
+}
+
+// Granted passes on what a node has sent with an answer.
+func (t *Turn) Granted(g *Grant) {
+	if t != nil && g != nil {
+		t.flight.grant.Store(g)
+	}
+}
+
+// End frees the place of a request that was served. Only the first call of End or Leave counts.
+func (t *Turn) End() { t.end(true) }
+
+// Leave frees the place of a request that got no answer, or that begins to wait for something of its own, such as a
+// lock or a failover.
+func (t *Turn) Leave() { t.end(false) }
+
+func (t *Turn) end(served bool) {
+	if t != nil && !t.ended.Swap(true) {
+		t.ticket.release(served)
 	}
 }

@@ -3,9 +3,11 @@ package admission
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,24 +16,39 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/slowtest"
+	"github.com/kringdb/kring/ring"
 )
 
-// cluster is a model on virtual time: one queue with a capacity, and then a delay.
+// cluster is a model on virtual time: the gates of one sender, and a node.
 type cluster struct {
-	gate     *Gate
-	capacity int
-	delay    func(n int) time.Duration // delays the nth request; nil: none
+	*node
+	gates *Gates
 	// unnoticed is how long a server without spare CPU time needs to see that a caller has left.
 	unnoticed time.Duration
-	declared  bool           // the gate learns the callers' timeout
-	sizes     map[string]int // the size of each client's values
+	distance  func() time.Duration // delays the answers on their way; nil: none
+	declared  bool                 // the gate learns the callers' timeout
+	sizes     map[string]int       // the size of each client's values
+}
+
+// node is one queue with a capacity, and then a delay.
+type node struct {
+	capacity int
+	delay    func(n int) time.Duration // delays the nth request; nil: none
+	intake   Intake
+	start    time.Time
+	inFlight atomic.Int64
 
 	mu   sync.Mutex
 	free time.Time // when the queue is empty
 	n    int
 }
 
-func newCluster(capacity int) *cluster { return &cluster{gate: NewGate(), capacity: capacity} }
+// lane is that of all requests.
+var lane = Lane{Kind: Write, inSync: 1}
+
+func newCluster(capacity int) *cluster {
+	return &cluster{gates: NewGates(), node: &node{capacity: capacity, start: time.Now()}}
+}
 
 // tally has the results of one client.
 type tally struct {
@@ -56,13 +73,24 @@ func (c *cluster) request(caller Caller, callerTimeout time.Duration, to *tally)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer time.AfterFunc(callerTimeout+c.unnoticed, cancel).Stop()
 	defer cancel()
-	ticket, err := c.gate.Acquire(ctx, r)
+	turn, err := c.gates.Enter(ctx, lane, r)
 	if err == nil {
+		took, ahead, answered := c.take(1+size>>14), c.inFlight.Add(1)-1, make(chan struct{})
+		time.AfterFunc(took, func() {
+			c.inFlight.Add(-1)
+			c.intake.Observe(time.Since(c.start), took, ahead)
+			if c.distance != nil {
+				<-time.After(c.distance())
+			}
+			close(answered)
+		})
 		select {
-		case <-time.After(c.take(1 + size>>14)):
+		case <-answered:
+			turn.Granted(new(c.grant()))
+			turn.End()
 		case <-ctx.Done():
+			turn.Leave()
 		}
-		ticket.Release()
 	}
 	to.mu.Lock()
 	defer to.mu.Unlock()
@@ -77,7 +105,9 @@ func (c *cluster) request(caller Caller, callerTimeout time.Duration, to *tally)
 	}
 }
 
-func (c *cluster) take(work int) time.Duration {
+func (c *node) grant() Grant { return c.intake.Grant(time.Since(c.start), 0) }
+
+func (c *node) take(work int) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.n++
@@ -139,7 +169,8 @@ func TestOverloadKeepsTheCapacity(t *testing.T) {
 			t.Log(len(got.latencies), got.refused, got.unknown)
 			assert.Greater(t, len(got.latencies), load.capacity*8*9/10)
 			assert.Less(t, got.unknown, load.rate*8/100)
-			got.latencies = got.latencies[2*load.capacity:] // in its first second, a flood waits as a burst does
+			// Until the gate has seen callers leave, a flood waits as a burst does.
+			got.latencies = got.latencies[int((2*time.Second+load.unnoticed).Seconds()*float64(load.capacity)):]
 			assert.Less(t, got.p99(), 500*time.Millisecond)
 			after := c.open(Caller{}, load.capacity/2, time.Second, time.Second)
 			assert.Zero(t, after.refused+after.unknown)
@@ -201,29 +232,6 @@ func TestCallersThatNeverLeaveAreRefused(t *testing.T) {
 		assert.Zero(t, got.unknown)
 		assert.Greater(t, len(got.latencies), 100*60*9/10)
 		assert.Less(t, got.latencies[len(got.latencies)-1], maxWait/3)
-	})
-}
-
-// TestStragglersDoNotShortenAFloodsQueue has a few callers whose earlier wait the gate has not seen, and then many.
-func TestStragglersDoNotShortenAFloodsQueue(t *testing.T) {
-	virtual(t, "1 s, then 150 ms", func(t *testing.T) {
-		c, all := newCluster(1000), sync.WaitGroup{}
-		pause := func() time.Duration {
-			pause, refused := c.gate.ShouldRefuse(Caller{}, true)
-			assert.True(t, refused)
-			return pause
-		}
-		all.Go(func() { c.open(Caller{}, 3000, 4*time.Second, time.Second) })
-		all.Go(func() {
-			<-time.After(4 * time.Second)
-			c.open(Caller{}, 3000, 5*time.Second, 150*time.Millisecond)
-		})
-		<-time.After(2 * time.Second)
-		c.open(Caller{}, 50, time.Second, 150*time.Millisecond)
-		assert.InDelta(t, 0.58, pause().Seconds(), 0.05)
-		<-time.After(5 * time.Second)
-		assert.Less(t, pause(), 300*time.Millisecond)
-		all.Wait()
 	})
 }
 
@@ -297,86 +305,200 @@ func TestTroubleIsNoOverload(t *testing.T) {
 	}
 }
 
+// fill takes all turns of a lane.
+func fill(t *testing.T, g *Gates, l Lane) (turns []*Turn) {
+	for range initialWindow {
+		turn, err := g.Enter(t.Context(), l, Request{Cost: 1})
+		require.NoError(t, err)
+		turns = append(turns, turn)
+	}
+	return turns
+}
+
 func TestRequestsWithoutAChanceGetNoTurn(t *testing.T) {
 	virtual(t, "full gate", func(t *testing.T) {
-		g := NewGate()
-		var first Ticket
-		var err error
-		start := time.Now()
-		for range minInFlight {
-			first, err = g.Acquire(t.Context(), Request{Cost: maxLimit})
-			require.NoError(t, err)
+		g := NewGates()
+		turns := fill(t, g, lane)
+		enter := func(r Request) (time.Duration, error) {
+			began := time.Now()
+			r.Cost = 1
+			_, err := g.Enter(t.Context(), lane, r)
+			return time.Since(began), err
 		}
-		require.Zero(t, time.Since(start), "large requests keep no others out")
-		_, err = g.Acquire(t.Context(), Request{Cost: 1, CallerGone: func() bool { return true }})
+		_, err := enter(Request{CallerGone: func() bool { return true }})
 		require.ErrorIs(t, err, ErrCallerGone)
-		_, err = g.Acquire(t.Context(), Request{Cost: 1, Deadline: time.Now().Add(tickInterval)})
+		_, err = enter(Request{Deadline: time.Now().Add(tickInterval)})
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		assert.Zero(t, g.Stats().Refused, "a stuck cluster is not overloaded")
+		assert.Zero(t, g.Stats(Write).Refused, "a stuck cluster is not overloaded")
 
-		first.ReleaseUnmeasured()
-		first.Release()
-		began := time.Now()
-		_, err = g.Acquire(t.Context(), Request{Cost: 1})
+		turns[0].Granted(&Grant{Roomy: true}) // keeps the size of the window
+		turns[0].Leave()
+		turns[0].End()
+		took, err := enter(Request{})
 		require.NoError(t, err)
-		assert.Zero(t, time.Since(began), "a request that blocks has given up its place")
+		assert.Zero(t, took, "a parked request has given up its place")
+		_, err = enter(Request{Deadline: time.Now().Add(tickInterval)})
+		require.Error(t, err, "but only once")
 	})
 }
 
-func TestLagMakesRequestsWaitAtTheGate(t *testing.T) {
-	virtual(t, "half full", func(t *testing.T) {
-		g := NewGate()
-		g.inFlight = initialLimit / 2
-		g.ObserveLag(time.Second)
-		assert.True(t, g.fits(0, 1), "a single sample")
-		g.ObserveLag(time.Second)
-		assert.False(t, g.fits(0, 1))
-		g.ObserveLag(0)
-		assert.True(t, g.fits(0, 1))
+func TestAnOutageDoesNotProlongATimeout(t *testing.T) {
+	virtual(t, "no answer for 5 s", func(t *testing.T) {
+		g, began := NewGates(), time.Now()
+		fill(t, g, lane)
+		var all sync.WaitGroup
+		var probes atomic.Int64
+		for range 100 {
+			all.Go(func() {
+				if _, err := g.Enter(t.Context(), lane, Request{Cost: 1, MaxStall: 5 * time.Second}); err == nil {
+					probes.Add(1)
+				} else {
+					assert.ErrorIs(t, err, context.DeadlineExceeded)
+				}
+			})
+		}
+		all.Wait()
+		assert.InDelta(t, 5, time.Since(began).Seconds(), 0.1)
+		assert.InDelta(t, 10, probes.Load(), 1)
+	})
+}
+
+// A node parks most requests that wait for something of their own, but it does not know them all.
+func TestStuckRequestsDelayOthersOnlyOnce(t *testing.T) {
+	for stuck, longest := range map[int]time.Duration{1: 50 * ms, 100: minPause} {
+		virtual(t, fmt.Sprint(stuck), func(t *testing.T) {
+			c := newCluster(10_000)
+			c.delay = func(n int) time.Duration { return time.Duration(min(max(stuck+1-n, 0), 1)) * 5 * time.Second }
+			during(func() { c.burst(Caller{}, stuck, time.Minute) }, func() float64 {
+				<-time.After(200 * ms)
+				got := c.open(Caller{}, 500, 3*time.Second, time.Second)
+				require.Len(t, got.latencies, 1500)
+				assert.Less(t, got.latencies[1400], 10*ms)
+				assert.Less(t, got.p99(), longest)
+				return 0
+			})
+		})
+	}
+}
+
+func TestAStuckLaneHoldsUpNoOther(t *testing.T) {
+	virtual(t, "one dead follower", func(t *testing.T) {
+		g, began := NewGates(), time.Now()
+		of := func(nodes ...ring.NodeID) *ring.Partition {
+			p := &ring.Partition{}
+			for _, node := range nodes {
+				p.InSync = append(p.InSync, ring.Replica{Node: node})
+			}
+			return p
+		}
+		stuck := of("a", "b", "dead")
+		for _, l := range []Lane{
+			LaneOf(Write, "a", stuck, 1), LaneOf(Write, "a", of("a", "b", "c"), 1), LaneOf(Read, "a", stuck, 1),
+			LaneOf(Write, "a", stuck, Cost(1, 1<<20)), LaneOf(Write, "b", stuck, 1), {Kind: Write},
+		} {
+			fill(t, g, l)
+		}
+		require.Zero(t, time.Since(began))
+	})
+}
+
+func TestIdleLanesAreDeleted(t *testing.T) {
+	virtual(t, "after moves", func(t *testing.T) {
+		g := NewGates()
+		fill(t, g, lane)
+		for _, turn := range fill(t, g, Lane{Kind: Write}) {
+			turn.End()
+		}
+		<-time.After(2 * maxWait)
+		fill(t, g, Lane{Kind: Read})
+		require.ElementsMatch(t, []Lane{lane, {Kind: Read}}, slices.Collect(maps.Keys(g.byLane)))
 	})
 }
 
 func TestTheWaitInASocketCounts(t *testing.T) {
-	virtual(t, "callers leave as they reach the gate", func(t *testing.T) {
-		g := NewGate()
-		g.inFlight = initialLimit
-		g.ObserveLag(time.Second)
-		g.ObserveLag(time.Second)
-		left, cancel := context.WithCancel(t.Context())
-		cancel()
+	virtual(t, "callers leave before they reach the gate", func(t *testing.T) {
+		c := newCluster(1000)
+		<-time.After(time.Second)
+		c.burst(Caller{}, 1, time.Second)
+		late := Request{Cost: 1, PriorWait: time.Second, CallerGone: func() bool { return true }}
 		for range minTimeouts {
-			assert.False(t, g.AnyFlooding())
-			_, err := g.Acquire(left, Request{Cost: 1})
-			require.ErrorIs(t, err, context.Canceled)
+			assert.False(t, c.gates.AnyFlooding())
+			_, err := c.gates.Enter(t.Context(), lane, late)
+			require.ErrorIs(t, err, ErrCallerGone, "although the gate is open")
 		}
-		for range 2 * floodDuration / shortWait {
-			g.ObserveLag(time.Second)
-			<-time.After(shortWait)
-		}
-		assert.True(t, g.AnyFlooding(), "the gate is empty, but the flood's queue stands in its sockets")
-		g.ObserveLag(time.Second)
-		pause, refused := g.ShouldRefuse(Caller{}, true)
+		pause, refused := c.gates.ShouldRefuse(lane, &late, false)
 		assert.True(t, refused)
 		assert.Negative(t, pause, "the request has had its pause in its socket")
+		_, refused = c.gates.ShouldRefuse(Lane{}, &Request{}, false)
+		assert.False(t, refused, "a lane without a queue serves a flood")
 		<-time.After(2 * floodDuration)
-		assert.False(t, g.AnyFlooding())
+		assert.False(t, c.gates.AnyFlooding())
 	})
 }
 
-func TestBacklog(t *testing.T) {
-	var b Backlog
-	observe := func(from, took time.Duration) {
-		for i := range 11 {
-			b.Observe(from+time.Duration(i)*10*time.Millisecond, took, 1000)
-		}
+// The latency of a saturated node looks like that of a slow one. Only the slow one may get more requests.
+func TestOnlyASlowNodeRaisesItsHorizon(t *testing.T) {
+	for name, test := range map[string]struct {
+		cluster func() *cluster
+		horizon time.Duration
+	}{
+		"saturated": {func() *cluster { return newCluster(300) }, 0},
+		"slow":      {func() *cluster { return distant(10_000, 400*ms) }, 800 * ms},
+	} {
+		virtual(t, name, func(t *testing.T) {
+			c := test.cluster()
+			c.closed(Caller{}, 1000, 0, 20*time.Second)
+			assert.InDelta(t, test.horizon.Seconds(), c.grant().Horizon.Seconds(), 0.05)
+			c.delay = nil
+			c.open(Caller{}, 20, 3*time.Second, time.Second)
+			assert.Equal(t, Grant{}, c.grant(), "it returns with the latency")
+		})
 	}
-	observe(0, 20*time.Millisecond)
-	assert.Equal(t, 100*time.Millisecond, b.EstimateWait(100*time.Millisecond, 5000), "many requests that are answered quickly")
-	b.Observe(550*time.Millisecond, 0, 0) // the answers do not pause
-	observe(time.Second, 400*time.Millisecond)
-	assert.Equal(t, 800*time.Millisecond, b.EstimateWait(1100*time.Millisecond, 2000))
-	assert.Zero(t, b.EstimateWait(1100*time.Millisecond, 400), "few requests: the disk may be slow")
-	assert.Zero(t, b.EstimateWait(3*time.Second, 2000), "no answers: the node is stuck")
+}
+
+func TestWindowFollowsARisingDistance(t *testing.T) {
+	virtual(t, "from 0 to 300 ms", func(t *testing.T) {
+		c, began := newCluster(10_000), time.Now()
+		c.distance = func() time.Duration { return min(time.Since(began)/time.Second, 1) * 300 * ms }
+		got := c.open(Caller{}, 500, 10*time.Second, 5*time.Second)
+		require.Zero(t, got.refused+got.unknown)
+		require.Less(t, got.latencies[len(got.latencies)-1], 400*ms)
+	})
+}
+
+func TestSendersShareANode(t *testing.T) {
+	virtual(t, "the second begins later", func(t *testing.T) {
+		first := newCluster(1000)
+		second := &cluster{gates: NewGates(), node: first.node}
+		share := func(c *cluster, after time.Duration) int {
+			<-time.After(after)
+			c.closed(Caller{}, 500, 0, 15*time.Second-after)
+			return len(c.closed(Caller{}, 500, 0, 10*time.Second).latencies)
+		}
+		var early int
+		late := during(func() { early = share(first, 0) }, func() float64 { return float64(share(second, 5*time.Second)) })
+		t.Log(early, late)
+		assert.Greater(t, min(float64(early), late), (float64(early)+late)/4, "neither starves")
+	})
+}
+
+func TestAPauseLeavesNoTrace(t *testing.T) {
+	virtual(t, "1.5 s, with timeouts of 1 s", func(t *testing.T) {
+		c, from := newCluster(6000), time.Now().Add(time.Second)
+		c.delay = func(int) time.Duration {
+			if time.Now().Before(from) {
+				return 0
+			}
+			return max(time.Until(from.Add(1500*ms)), 0)
+		}
+		var after *tally
+		during(func() {
+			<-time.After(2500 * ms)
+			after = c.open(Caller{}, 1000, 2*time.Second, time.Second)
+		}, func() float64 { return float64(c.open(Caller{}, 2000, 4*time.Second, time.Second).refused) })
+		assert.Zero(t, after.refused+after.unknown)
+		assert.Zero(t, c.gates.Stats(Write).Refused)
+	})
 }
 
 func TestReportOutlastsAShortOverload(t *testing.T) {
@@ -389,28 +511,25 @@ func TestReportOutlastsAShortOverload(t *testing.T) {
 }
 
 func BenchmarkOpenGate(b *testing.B) {
-	g := NewGate()
+	g := NewGates()
 	for b.Loop() {
-		ticket, err := g.Acquire(b.Context(), Request{Cost: 1})
+		turn, err := g.Enter(b.Context(), lane, Request{Cost: 1})
 		if err != nil {
 			b.Fatal(err)
 		}
-		ticket.Release()
+		turn.End()
 	}
 }
 
 // A write waits for the node's followers. If those get busier, fewer writes in progress would only form a queue at the gate.
-func TestNodeGateFollowsARisingLatency(t *testing.T) {
+func TestWindowFollowsARisingLatency(t *testing.T) {
 	virtual(t, "from 100 to 700 ms", func(t *testing.T) {
-		failed := func(gate *Gate) int {
-			began := time.Now()
-			c := &cluster{gate: gate, capacity: 10_000, declared: true, delay: func(int) time.Duration {
-				return time.Duration(min(100*math.Exp2(time.Since(began).Seconds()), 700)) * time.Millisecond
-			}}
-			got := c.open(Caller{}, 500, 12*time.Second, 2*time.Second)
-			return got.refused + got.unknown
+		c, began := newCluster(10_000), time.Now()
+		c.declared, c.delay = true, func(int) time.Duration {
+			return time.Duration(min(100*math.Exp2(time.Since(began).Seconds()), 700)) * time.Millisecond
 		}
-		require.Zero(t, failed(NewNodeGate()))
-		require.Positive(t, failed(NewGate()), "the ablation")
+		got := c.open(Caller{}, 500, 12*time.Second, 5*time.Second)
+		t.Log(got.p99())
+		require.Zero(t, got.refused+got.unknown)
 	})
 }

@@ -32,7 +32,8 @@ type Link struct {
 // NewLink returns a Link that knows nothing about its bandwidth.
 func NewLink() *Link {
 	l := &Link{window: flow.Window{MinBytes: minLinkWindow, Span: linkHorizon}}
-	l.init(l)
+	l.init(l, newFloods(), new(counts))
+	l.trackLeaks()
 	return l
 }
 
@@ -106,5 +107,3 @@ func (l *Link) allocate(t Ticket) Ticket {
 }
 
 func (l *Link) deallocate(_ time.Duration, t Ticket, _ bool) { l.window.Release(t.cost) }
-
-func (*Link) advance(time.Duration, bool) {}

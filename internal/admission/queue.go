@@ -9,13 +9,15 @@ import (
 	"time"
 )
 
-// Request describes what wants to pass a Gate, or to take from a Budget.
+// Request describes what wants to pass a gate, or to take from a Budget.
 type Request struct {
 	Caller
 	Cost      int
-	PriorWait time.Duration // the time spent in earlier queues
+	PriorWait time.Duration // the time spent in its socket and in earlier queues
 	// Deadline is when the caller stops waiting. Zero: that of the context, if it has one.
 	Deadline time.Time
+	// MaxStall ends the wait before the deadline if nothing is served for so long. 0: no limit.
+	MaxStall time.Duration
 	// CallerGone reports whether the caller has left, if the context does not show that. It must not block. It may be nil.
 	CallerGone func() bool
 	// Resumed puts the request before the others of its client, because its work has begun.
@@ -35,72 +37,54 @@ type resource interface {
 	// allocate counts a ticket, and may lower its cost. deallocate undoes that.
 	allocate(t Ticket) Ticket
 	deallocate(now time.Duration, t Ticket, served bool)
-	// advance does what follows from the time alone.
-	advance(now time.Duration, ticking bool)
 }
 
-// queues lets requests wait for a resource. The client that holds the least goes next. A timer runs only while requests
-// wait, or a client floods.
+// queues lets requests wait for a resource. The client that holds the least goes next.
+//
+// Invariants, while mu is free: a client is in clients if it holds something or is in active. A client with waiters is
+// in active. The timer runs while active is not empty.
 type queues struct {
+	*floods
 	resource         resource
-	start            time.Time
 	smallHolderLimit int // a client that holds no more is never held back for another
-	anyFlooding      atomic.Bool
 	waiting          atomic.Int64
-	refusedCount     atomic.Uint64
+	counts           *counts
 
-	mu          sync.Mutex
-	clients     map[Caller]*client
-	active      list.List // holds each *client that has waiters or floods, in the order of their last turn
-	servedCount uint64    // counts tickets
-	pauses      pauses
-	ticking     bool
-	lastTick    time.Duration
-
-	lag, lagUntil time.Duration // the wait of requests in their sockets, and when it expires; see Gate.ObserveLag
+	mu      sync.Mutex
+	clients map[Caller]*client
+	active  list.List // holds *client, in the order of their last turn
+	pauses  pauses
+	latency time.Duration // of the latest request that a gate has served outside of a drain
+	ticking bool
 }
 
-// client exists while it holds something, or is active.
+// counts has the figures of one or several queues.
+type counts struct{ waiting, refused atomic.Int64 }
+
 type client struct {
 	Caller
-	flood
-	heldCost          int
-	waiters           list.List     // holds *waiter, the oldest first
-	activeElement     *list.Element // its element in queues.active
-	admittedSinceTick int
-	admitRate         float64       // recent turns in a nanosecond
-	peakWaiters       int           // the most waiters at a tick since the queue was empty
-	growthTicksLeft   int           // ticks for which the last rise of peakWaiters still counts
-	queuedSince       time.Duration // when its queue stopped being empty
-	turns             turns         // the turns that have ended since then
+	heldCost      int
+	waiters       list.List     // holds *waiter, the oldest first
+	activeElement *list.Element // its element in queues.active
+	backlog
 }
 
-// nextWaiter returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind as
-// probes. If callers have a short timeout that they did not declare, the probes show it while all others can still get
-// an answer.
-func (c *client) nextWaiter() *waiter {
-	e, oldest, newest := c.waiters.Front(), c.oldestWaiter(), c.waiters.Back().Value.(*waiter)
-	mayStay := !c.Backpressured && !oldest.Resumed
-	if c.growthTicksLeft > 0 && mayStay && newest.arrivedAt-oldest.arrivedAt < min(maxProbeWait, (oldest.deadline-oldest.arrivedAt)/serviceReserveDivisor) {
-		for range min(probeWaiters, c.waiters.Len()-1) {
-			e = e.Next()
-		}
-	}
-	return e.Value.(*waiter)
+// backlog describes a client's queue since it was last empty.
+type backlog struct {
+	peakWaiters int           // at a tick
+	growsUntil  time.Duration // the last rise of peakWaiters counts until then
+	pacedSince  time.Duration // a reading of pauses.working
+	turns       int           // since then
 }
-
-func (c *client) oldestWaiter() *waiter { return c.waiters.Front().Value.(*waiter) }
 
 // waiter is a request in a queue. The lock of the queues guards it until done is closed.
 type waiter struct {
 	Request
-	arrivedAt, admittedAt, deadline time.Duration
+	arrivedAt, deadline time.Duration
 
-	pausedAtArrival time.Duration   // queues.pauses.total when it arrived
-	servedAtArrival uint64          // queues.servedCount when it arrived
-	ctx             context.Context //nolint:containedctx // the queue watches the request's context
-	element         *list.Element   // nil: it has left the queue
-	round           uint32          // the round of a gate's limit, if its latency is a sample; otherwise 0
+	workingAtArrival time.Duration   // a reading of pauses.working
+	ctx              context.Context //nolint:containedctx // the queue watches the request's context
+	element          *list.Element   // nil: it has left the queue
 
 	done   chan struct{}
 	ticket Ticket
@@ -109,19 +93,17 @@ type waiter struct {
 
 // Ticket is what an admitted request holds. The zero Ticket holds nothing.
 type Ticket struct {
-	queues *queues
-	client *client
-	cost   int
-	window int64   // the Gate's window at the admission
-	waiter *waiter // nil: the request did not wait
+	queues     *queues
+	client     *client
+	cost       int
+	admittedAt time.Duration
+	waiter     *waiter // nil: the request did not wait
+	flight     *flight // set by a gate
 }
 
-func (q *queues) init(of resource) {
-	q.resource, q.start, q.clients = of, time.Now(), map[Caller]*client{}
-	q.trackLeaks()
+func (q *queues) init(of resource, known *floods, c *counts) {
+	q.resource, q.floods, q.counts, q.clients = of, known, c, map[Caller]*client{}
 }
-
-func (q *queues) now() time.Duration { return time.Since(q.start) }
 
 func (q *queues) clientOf(caller Caller) *client {
 	c := q.clients[caller]
@@ -143,19 +125,17 @@ func (q *queues) dropIfIdle(c *client) {
 func (q *queues) Acquire(ctx context.Context, r Request) (t Ticket, err error) {
 	now := q.now()
 	q.mu.Lock()
-	if !q.ticking {
-		q.resource.advance(now, false)
-	}
 	c := q.clientOf(r.Caller)
 	var w *waiter
 	switch {
-	case q.canSkipQueue(c, r.Cost):
-		t = q.admit(c, r.Cost, nil)
-	case q.shouldRefuse(now, c):
+	case r.PriorWait < shortWait && q.canSkipQueue(c, r.Cost): // after a longer wait, the caller may have left
+		t = q.admit(now, c, r.Cost, nil)
+	case q.shouldRefuse(now, c, r.PriorWait):
 		err = ErrOverload
 		q.dropIfIdle(c)
 	default:
 		w = q.enqueue(ctx, now, c, r)
+		q.admitWaiters(now)
 	}
 	q.mu.Unlock()
 	if w == nil {
@@ -190,15 +170,15 @@ func (q *queues) smallerHolderWaits(c *client) bool {
 	return false
 }
 
-func (q *queues) admit(c *client, cost int, w *waiter) Ticket {
-	t := q.resource.allocate(Ticket{queues: q, client: c, cost: cost, waiter: w})
+func (q *queues) admit(now time.Duration, c *client, cost int, w *waiter) Ticket {
+	t := q.resource.allocate(Ticket{queues: q, client: c, cost: cost, admittedAt: now, waiter: w})
 	c.heldCost += t.cost
 	return t
 }
 
 func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Request) *waiter {
-	w := &waiter{Request: r, arrivedAt: now, deadline: now + maxWait, servedAtArrival: q.servedCount, ctx: ctx, done: make(chan struct{})}
-	w.pausedAtArrival = q.pauses.total(now)
+	w := &waiter{Request: r, arrivedAt: now, deadline: now + maxWait, ctx: ctx, done: make(chan struct{})}
+	w.workingAtArrival = q.pauses.working(now)
 	if d, ok := ctx.Deadline(); ok && r.Deadline.IsZero() {
 		r.Deadline = d
 	}
@@ -206,7 +186,7 @@ func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Re
 		w.deadline = r.Deadline.Sub(q.start)
 	}
 	if c.waiters.Len() == 0 {
-		c.queuedSince, c.turns = now, turns{}
+		c.backlog = backlog{pacedSince: w.workingAtArrival}
 	}
 	w.element = c.waiters.PushBack(w)
 	if r.Resumed {
@@ -216,7 +196,14 @@ func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Re
 		c.waiters.MoveBefore(w.element, e)
 	}
 	q.waiting.Add(1)
-	q.activate(c)
+	q.counts.waiting.Add(1)
+	if c.activeElement == nil {
+		c.activeElement = q.active.PushBack(c)
+	}
+	if !q.ticking {
+		q.ticking = true
+		time.AfterFunc(tickInterval, q.tick)
+	}
 	return w
 }
 
@@ -230,70 +217,57 @@ func (q *queues) orderTime(w *waiter) time.Duration {
 	return w.StartedAt.Sub(q.start)
 }
 
-func (q *queues) activate(c *client) {
-	if c.activeElement == nil {
-		c.activeElement = q.active.PushBack(c)
-	}
-	if !q.ticking {
-		q.ticking = true
-		q.resource.advance(q.now(), true)
-		time.AfterFunc(tickInterval, q.tick)
-	}
-}
-
 func (q *queues) finishWait(c *client, w *waiter, err error) {
 	c.waiters.Remove(w.element)
 	q.waiting.Add(-1)
+	q.counts.waiting.Add(-1)
 	w.element, w.err = nil, err
-	if c.waiters.Len() == 0 {
-		c.peakWaiters, c.growthTicksLeft = 0, 0
-	}
 	close(w.done)
 }
 
 // admitWaiters admits the waiting requests that fit.
 func (q *queues) admitWaiters(now time.Duration) {
-	for c := q.nextClient(); c != nil; c = q.nextClient() {
-		w := c.nextWaiter()
-		if err := q.checkExpired(now, c, w, true); err != nil {
+	for c, w := q.next(now); c != nil; c, w = q.next(now) {
+		if err := q.checkExpired(now, w, q.timeoutOf(now, c.Caller), true); err != nil {
 			q.abortWait(now, c, w, err)
 			continue
 		}
-		w.admittedAt, w.ticket = now, q.admit(c, w.Cost, w)
-		c.admittedSinceTick++
+		w.ticket = q.admit(now, c, w.Cost, w)
+		c.turns++
 		q.active.MoveToBack(c.activeElement)
 		q.finishWait(c, w, nil)
 	}
 }
 
-// nextClient returns the client whose turn it is, or nil. A request that does not fit holds back the clients that hold more than
-// its own. Otherwise, small requests would starve a large one.
-func (q *queues) nextClient() (best *client) {
+// next returns the request whose turn it is, or nil. A request that does not fit holds back the clients that hold more
+// than its own. Otherwise, small requests would starve a large one.
+func (q *queues) next(now time.Duration) (best *client, first *waiter) {
 	if q.waiting.Load() == 0 || !q.resource.fits(0, 1) {
-		return nil
+		return nil, nil
 	}
 	blocked := math.MaxInt
 	for e := q.active.Front(); e != nil && (best == nil || best.heldCost > 0); e = e.Next() {
-		switch c := e.Value.(*client); {
-		case c.waiters.Len() == 0:
-		case !q.resource.fits(c.heldCost, c.nextWaiter().Cost):
+		c := e.Value.(*client)
+		switch w := q.nextOf(now, c); {
+		case w == nil:
+		case !q.resource.fits(c.heldCost, w.Cost):
 			blocked = min(blocked, c.heldCost)
 		case best == nil || c.heldCost < best.heldCost:
-			best = c
+			best, first = c, w
 		}
 	}
 	if best == nil || best.heldCost > max(blocked, q.smallHolderLimit) {
-		return nil
+		return nil, nil
 	}
-	return best
+	return best, first
 }
 
 // Release ends a request that was worked on. It must precede the end of the context, unless the caller has given up. Further
 // calls do nothing.
 func (t *Ticket) Release() { t.release(true) }
 
-// ReleaseUnmeasured ends a request whose duration says nothing about the load: it was refused elsewhere, or it begins to wait for an
-// event. Further calls of either method do nothing.
+// ReleaseUnmeasured ends a request that was not served: it was refused elsewhere, or it begins to wait for an event.
+// Further calls of either method do nothing.
 func (t *Ticket) ReleaseUnmeasured() { t.release(false) }
 
 func (t *Ticket) release(served bool) {
@@ -304,12 +278,12 @@ func (t *Ticket) release(served bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := q.now()
-	if w := t.waiter; served && w != nil && w.abandoned(now) {
-		q.recordTimeout(now, c, w)
-		w.round = 0 // the answer would have come later
+	if w := t.waiter; w != nil && ((served || t.flight != nil) && w.ctx.Err() != nil || served && w.callerLeft(now)) {
+		if 2*(now-t.admittedAt) < w.age(now) { // behind a queue that grows slowly, callers leave just after their turn
+			q.recordTimeout(now, c, w)
+		}
 	} else if served {
-		q.recordServed(now)
-		c.recordTurn(now, t)
+		q.pauses.recordServed(now)
 	}
 	q.resource.deallocate(now, *t, served)
 	c.heldCost -= t.cost
@@ -318,11 +292,13 @@ func (t *Ticket) release(served bool) {
 	q.admitWaiters(now)
 }
 
-// Stats describes a Gate or a Budget at one moment.
+// Stats describes queues at one moment.
 type Stats struct {
 	Waiting int    // requests
 	Refused uint64 // requests, since the start
 }
 
+func (c *counts) stats() Stats { return Stats{int(c.waiting.Load()), uint64(c.refused.Load())} }
+
 // Stats returns the present figures.
-func (q *queues) Stats() Stats { return Stats{int(q.waiting.Load()), q.refusedCount.Load()} }
+func (q *queues) Stats() Stats { return q.counts.stats() }

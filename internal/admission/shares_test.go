@@ -66,14 +66,14 @@ func TestALargeRequestHoldsBackOnlyLargeHolders(t *testing.T) {
 
 func TestAFirstRequestPassesAGateThatFewClientsFill(t *testing.T) {
 	virtual(t, "full", func(t *testing.T) {
-		g := NewGate()
+		g := NewGates()
 		passes := func(client int) bool {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 			defer cancel()
-			_, err := g.Acquire(ctx, Request{Caller: Caller{Client: strconv.Itoa(client)}, Cost: 1})
+			_, err := g.Enter(ctx, lane, Request{Caller: Caller{Client: strconv.Itoa(client)}, Cost: 1})
 			return err == nil
 		}
-		for range initialLimit {
+		for range initialWindow {
 			require.True(t, passes(0))
 		}
 		for client := 1; client < minInFlight; client++ {

@@ -213,11 +213,11 @@ func (c *Client) attempt(ctx context.Context, q *call, w *waiter) attemptOutcome
 		// A node reported this primary before the coordinators' stream sent the member.
 		return attemptOutcome{err: kverr.Newf(kverr.NotPrimary, "the address of node %s is not known yet", q.node)}
 	}
-	return c.send(ctx, q, w, m)
+	return c.send(ctx, q, w, m, p)
 }
 
-// send sends the request once to m, under q's partition and epoch.
-func (c *Client) send(ctx context.Context, q *call, w *waiter, m *ring.Member) attemptOutcome {
+// send sends the request once to m, under q's epoch of p.
+func (c *Client) send(ctx context.Context, q *call, w *waiter, m *ring.Member, p *ring.Partition) attemptOutcome {
 	q.node, q.address = m.Node, m.Address
 	n, err := c.pool.node(m)
 	if err != nil {
@@ -231,9 +231,11 @@ func (c *Client) send(ctx context.Context, q *call, w *waiter, m *ring.Member) a
 	if err := n.reserveCapacity(w.bytes); err != nil {
 		return attemptOutcome{err: err, queueFull: true}
 	}
-	ticket, err := n.awaitAdmission(ctx, q, w)
-	if err != nil {
-		n.releaseCapacity(w.bytes)
+	defer n.releaseCapacity(w.bytes)
+	admitted := admission.Admitted(ctx)
+	if admitted { // a gateway has taken one turn for all calls of its request
+		w.turn = admission.TurnOf(ctx)
+	} else if w.turn, err = n.awaitTurn(ctx, q, w, p); err != nil {
 		return attemptOutcome{err: err, queueFull: true}
 	}
 	q.attempts++
@@ -246,8 +248,13 @@ func (c *Client) send(ctx context.Context, q *call, w *waiter, m *ring.Member) a
 		c.numberAttempt(q, w)
 	}
 	err = n.roundTrip(ctx, q, w)
-	releaseTicket(&ticket, w)
-	n.releaseCapacity(w.bytes)
+	switch code := w.response.GetCode(); {
+	case admitted && code == kverr.Busy: // its retries keep the turn, or an overloaded node would get more requests
+	case err != nil || w.err != nil || kverr.Retryable(code):
+		w.turn.Leave()
+	case !admitted:
+		w.turn.End()
+	}
 	if err != nil {
 		return attemptOutcome{err: err, queueFull: true}
 	}

@@ -48,7 +48,7 @@ func (c *Client) readInZone(ctx context.Context, q *call, w *waiter) (*kringv1.R
 	p := &t.Partitions[q.partition]
 	m, known, why := c.nearChooser.Choose(t, p, began)
 	if m != nil {
-		o, bytes := c.callFollower(ctx, q, w, m, began)
+		o, bytes := c.callFollower(ctx, q, w, m, p, began)
 		now := time.Now()
 		why = classifyNearRead(&o)
 		switch {
@@ -83,11 +83,13 @@ func (c *Client) readInZone(ctx context.Context, q *call, w *waiter) (*kringv1.R
 
 // callFollower makes one attempt at m, and returns how many bytes have arrived from m meanwhile. It leaves at least half of the call's
 // time to the primary.
-func (c *Client) callFollower(ctx context.Context, q *call, w *waiter, m *ring.Member, now time.Time) (o attemptOutcome, bytes uint64) {
+func (c *Client) callFollower(
+	ctx context.Context, q *call, w *waiter, m *ring.Member, p *ring.Partition, now time.Time,
+) (o attemptOutcome, bytes uint64) {
 	deadline, ownTime := w.deadline, w.streamEnforcesDeadline
 	w.deadline, w.streamEnforcesDeadline, w.request.Near = now.Add(min(c.nearChooser.FirstByteTimeout(now), deadline.Sub(now)/2)), true, true
 	w.progress.MaxDeadline = now.Add(deadline.Sub(now) / 2)
-	o = c.send(ctx, q, w, m)
+	o = c.send(ctx, q, w, m, p)
 	bytes = max(w.progress.Bytes(), uint64(len(o.response.GetValue())))
 	w.deadline, w.streamEnforcesDeadline, w.request.Near, w.progress = deadline, ownTime, false, near.Progress{}
 	return o, bytes

@@ -38,7 +38,7 @@ type node struct {
 	bulkConn, feedConn       connection // bulkConn carries large values and pages; feedConn carries watches
 	client                   kringv1.DataServiceClient
 	smallStream, largeStream *batchStream
-	readGate, writeGate      *admission.Gate
+	gates                    *admission.Gates  // shared by all nodes
 	fairShareBudget          *admission.Budget // see acquireFairShare
 	largeReads               largeReads
 
@@ -56,7 +56,7 @@ type node struct {
 func newNode(m *ring.Member, p *pool, relay flow.Dialer) (_ *node, err error) {
 	n := &node{
 		id: m.Node, address: m.Address, limits: p.limits, windows: p.windows,
-		readGate: admission.NewNodeGate(), writeGate: admission.NewNodeGate(), fairShareBudget: admission.NewBudget(p.limits.maxRequests * 3 / 8),
+		gates: p.gates, fairShareBudget: admission.NewBudget(p.limits.maxRequests * 3 / 8),
 	}
 	for _, conn := range []*connection{&n.conn, &n.bulkConn, &n.feedConn} {
 		if *conn, err = newConnection(m.Address, relay, p.dialOptions); err != nil {

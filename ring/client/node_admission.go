@@ -10,32 +10,30 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kringdb/kring/internal/admission"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 )
 
-// Up to so many requests and bytes for one node need no admission.
-const (
-	admissionFreeRequests = 32
-	admissionFreeBytes    = 1 << 20
-)
+// freeReads may be in progress for one node without a turn, which would be a large part of their cost.
+const freeReads = 32
 
-// awaitAdmission waits until the node can serve w quickly. Here, a request can still be refused without any doubt about its outcome.
-// After success, the caller must pass the ticket to releaseTicket.
-//
-// A call with a reservation does not wait, because it holds up other callers.
-func (n *node) awaitAdmission(ctx context.Context, q *call, w *waiter) (admission.Ticket, *kverr.Error) {
-	if w.hasReservation || n.inFlightRequests.Load() <= admissionFreeRequests && n.inFlightBytes.Load() <= admissionFreeBytes || admission.Admitted(ctx) {
-		return admission.Ticket{}, nil
-	}
-	gate := n.readGate
-	if q.isMutation {
-		gate = n.writeGate
+// awaitTurn waits until the node takes w. Here, a request can still be refused without any doubt about its outcome. A
+// call with a reservation does not wait, because it holds up other callers.
+func (n *node) awaitTurn(ctx context.Context, q *call, w *waiter, p *ring.Partition) (*admission.Turn, *kverr.Error) {
+	if w.hasReservation || !q.isMutation && n.inFlightRequests.Load() <= freeReads {
+		return nil, nil
 	}
 	r := admission.Request{Cost: admission.Cost(len(q.parts), w.bytes), Deadline: w.deadline}
-	r.Backpressured = q.inDoubt // only the node's answer can end the doubt
-	ticket, err := gate.Acquire(ctx, r)
-	return ticket, n.admissionError(ctx, err)
+	r.Backpressured = q.inDoubt || w.request.Near // only an answer ends a doubt, and a near read has a short deadline
+	lane := admission.Lane{Kind: admission.Write} // a transaction may need any nodes
+	switch {
+	case !q.isMutation:
+		lane = admission.LaneOf(admission.Read, n.id, p, r.Cost)
+	case len(q.parts) <= 1:
+		lane = admission.LaneOf(admission.Write, n.id, p, r.Cost)
+	}
+	turn, err := n.gates.Enter(ctx, lane, r)
+	return turn, n.admissionError(ctx, err)
 }
 
 // acquireFairShare shares the upper half of the node's limit of requests between the clients of a gateway. One call of a
@@ -55,7 +53,7 @@ func (n *node) admissionError(ctx context.Context, err error) *kverr.Error {
 		return nil
 	case errors.Is(err, admission.ErrOverload), errors.Is(err, admission.ErrQueueTimeout):
 		return kverr.Retry(kverr.Busy, time.Second,
-			"node "+string(n.id)+" is overloaded: the request was not sent; send fewer requests")
+			"node "+string(n.id)+" or a replica is overloaded: the request was not sent; send fewer requests")
 	case ctx.Err() == nil:
 		return errTimeout
 	}
@@ -72,17 +70,4 @@ func withClientHeader(ctx context.Context) context.Context {
 		return ctx
 	}
 	return metadata.AppendToOutgoingContext(ctx, admission.ShareHeader, strconv.FormatUint(maphash.String(hashSeed, name), 36))
-}
-
-// releaseTicket ends the turn of an attempt. The time of a refusal says nothing about the node's queue.
-func releaseTicket(ticket *admission.Ticket, w *waiter) {
-	switch w.response.GetCode() {
-	case kringv1.ErrorCode_ERROR_CODE_BUSY, kringv1.ErrorCode_ERROR_CODE_NOT_PRIMARY, kringv1.ErrorCode_ERROR_CODE_UNAVAILABLE:
-		ticket.ReleaseUnmeasured()
-	default:
-		if w.err != nil && !w.maybeDelivered {
-			ticket.ReleaseUnmeasured()
-		}
-		ticket.Release()
-	}
 }

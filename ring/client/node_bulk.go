@@ -67,6 +67,7 @@ func (n *node) sendLarge(ctx context.Context, q *call, w *waiter, bytes int) *kv
 	}
 	link := n.windows.send
 	if q.returnsValues() {
+		w.turn.Leave() // small reads do not wait for the link
 		link = n.windows.receive
 		if len(q.parts) > 0 {
 			r.Cost = max(bytes, link.Limit()/maxUnmeteredReads)

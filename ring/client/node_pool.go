@@ -22,6 +22,7 @@ import (
 type pool struct {
 	limits      nodeLimits
 	windows     linkWindows
+	gates       *admission.Gates
 	dialOptions []grpc.DialOption
 	logger      *slog.Logger
 	framesSent  *atomic.Uint64
@@ -38,7 +39,7 @@ type pool struct {
 }
 
 func newPool(l nodeLimits, extra []grpc.DialOption, logger *slog.Logger, frames *atomic.Uint64) *pool {
-	p := &pool{limits: l, dialOptions: extra, logger: logger, framesSent: frames}
+	p := &pool{limits: l, dialOptions: extra, logger: logger, framesSent: frames, gates: admission.NewGates()}
 	p.windows = linkWindows{send: admission.NewLink(), receive: admission.NewLink()}
 	p.nodes.Store(&map[ring.NodeID]*node{})
 	p.detours.init(p)

@@ -64,6 +64,7 @@ type batchStream struct {
 	onWire           map[uint64]wireEntry // indexed by Request.id
 	wireBytes        int                  // sum of the bytes in onWire
 	lastID           uint64
+	peer             nodeState
 	framesReceived   uint64       // frames with answers received; only compared with its own earlier values
 	senderSleeping   bool         // the sender waits for wake
 	broken           bool         // the receiver has ended
@@ -164,7 +165,7 @@ func (s *batchStream) runSession(ctx context.Context) (answered bool, err error)
 		return false, kverr.FromGRPC(err)
 	}
 	s.mu.Lock()
-	s.broken = false
+	s.broken, s.peer = false, nodeState{} // the node may have restarted
 	s.mu.Unlock()
 	var watching sync.WaitGroup
 	hangs := false
@@ -248,6 +249,12 @@ func (s *batchStream) dispatch(m *kringv1.BatchResponse, ready []*waiter) []*wai
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.framesReceived++
+	s.peer.observe(m, time.Now())
+	for _, id := range m.Parked {
+		if w := s.onWire[id].waiter; w != nil {
+			w.turn.Leave()
+		}
+	}
 	// A disk serves many reads at once, so a request that is held back would only leave it idle.
 	s.lanes[laneReads].noLinger, s.lanes[laneWrites].noLinger = m.WaitsForDisk, m.WaitsForDisk
 	for _, r := range responses {
@@ -259,6 +266,7 @@ func (s *batchStream) dispatch(m *kringv1.BatchResponse, ready []*waiter) []*wai
 		s.wireBytes -= e.bytes
 		s.lanes[e.lane].onWire--
 		if w := e.waiter; w != nil {
+			w.turn.Granted(s.peer.grant)
 			w.response, w.sharesFrame, w.state = r, len(responses) > 1, waiterDone
 			ready = append(ready, w)
 		}
@@ -328,6 +336,7 @@ func (s *batchStream) fillFrame() int {
 		for w := l.first; due && w != nil && s.fits(w, bytes); w = l.first {
 			if now.IsZero() {
 				now = time.Now()
+				s.frame.SentAtMillis = s.peer.clockMillis(now)
 			}
 			l.remove(w)
 			s.lastID++

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/inorder"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -35,7 +36,8 @@ type waiter struct {
 	progress               near.Progress // tracks a near read; otherwise zero
 	done                   chan struct{}
 
-	pipelined *inorder.Write // is notified once the request is queued; nil: no write may follow it early
+	turn      *admission.Turn // the place of the attempt in the node's window; nil: it has none
+	pipelined *inorder.Write  // is notified once the request is queued; nil: no write may follow it early
 
 	// Guarded by the stream's mu.
 	state      waiterState
@@ -58,7 +60,7 @@ func putWaiter(w *waiter) {
 	w.request.Key, w.request.Value, w.request.RequestId = nil, nil, nil
 	w.request.Attributes, w.request.Condition = nil, nil
 	w.request.IdempotencyKey, w.request.IdempotencyHash, w.request.Parts = nil, nil, nil
-	w.hasReservation, w.isJobRead = false, false
+	w.hasReservation, w.isJobRead, w.turn = false, false, nil
 	w.pipelined, w.request.AfterRequestId, w.request.KeepRefusal = nil, nil, false
 	w.resetResponse()
 	waiterPool.Put(w)

@@ -35,6 +35,7 @@ const (
 type disk struct {
 	slowBy       atomic.Int64 // nanoseconds for each sync
 	readsSlowBy  atomic.Int64 // nanoseconds for each read of a table or a value file
+	writeTakes   atomic.Int64 // nanoseconds; see slowLog
 	hangs, fails atomic.Bool
 	taken        atomic.Int64 // bytes of other programs
 	volume       volume.Volume

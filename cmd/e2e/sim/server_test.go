@@ -234,7 +234,8 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 			},
 		}
 		if c.shape.Measured {
-			config.MemoryBytes, config.StoreSizes, config.FS = 2<<30, measuredSizes, countingFS{config.FS, &s.disk}
+			config.MemoryBytes, config.StoreSizes = 2<<30, measuredSizes
+			config.FS = slowLog{countingFS{config.FS, &s.disk}, &s.disk}
 		}
 		if c.shape.SmallCache {
 			config.StoreSizes = growthSizes

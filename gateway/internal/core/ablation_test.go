@@ -1,14 +1,11 @@
 package core
 
 import (
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/testkit/ablation"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
@@ -20,7 +17,6 @@ func TestAblations(t *testing.T) {
 		{Factor: "wantedShare", Off: ablation.Set(&wantedShare, 0), Load: endedConnections("modest", 2*time.Second)},
 		{Factor: "unnamedShare", Off: ablation.Set(&unnamedShare, 1), Load: waitBehindAFloodsProxy},
 		{Factor: "minIdleBeforeEviction", Off: ablation.Set(&minIdleBeforeEviction, 0), Load: evictedProbes},
-		{Factor: "requestsPerLagSample", Off: ablation.Set(&requestsPerLagSample, 1), Load: questionsToTheKernel},
 	})
 }
 
@@ -73,22 +69,3 @@ func evictedProbes(t *testing.T) float64 {
 	return float64(slots.Stats().Refused)
 }
 
-// askedConn counts the searches for its socket.
-type askedConn struct {
-	net.Conn
-	asked float64
-}
-
-func (c *askedConn) NetConn() net.Conn {
-	c.asked++
-	return nil
-}
-
-func questionsToTheKernel(t *testing.T) float64 {
-	a, c := &Admission{readGate: admission.NewGate(), writeGate: admission.NewGate(), listingGate: admission.NewGate()}, &askedConn{}
-	for range 10_000 {
-		a.SampleSocketLag(c)
-	}
-	require.Positive(t, c.asked)
-	return c.asked
-}

@@ -3,7 +3,6 @@ package core
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"net"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/kringdb/kring/internal/traffic"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
 )
 
@@ -22,23 +22,28 @@ var ErrOverload = kverr.Retry(kverr.Busy, time.Second, "the cluster is overloade
 
 var errQueueTimeout = kverr.Retry(kverr.Busy, time.Second, "the request has spent its time waiting behind others: nothing was done; try again later")
 
-// Admission decides when the requests of all frontends reach the cluster. Reads and writes have a gate each, because a
-// slow disk or a failover can hold up all writes and no read. Listings have a third one, because nodes pause them for
-// the sake of the others. Admission also reports the queues of the budgets.
+var errStalled = kverr.Retry(kverr.Unavailable, time.Second,
+	"the nodes for this request have not answered earlier ones: nothing was done; try again later")
+
+// Admission decides when the requests of all frontends reach the cluster. A request for one key waits only for that key's
+// nodes. Admission also reports the queues of the budgets.
 type Admission struct {
-	readGate, writeGate *admission.Gate
-	listingGate         *admission.Gate
-	requestSlots        *Budget
-	queueStats          map[string]func() admission.Stats // keyed by the queue's kind in the metrics
-	overloadReport      admission.OverloadReport
+	core           *Core
+	gates          *admission.Gates
+	queueStats     map[string]func() admission.Stats // keyed by the queue's kind in the metrics
+	overloadReport admission.OverloadReport
 }
 
+var laneKinds = map[string]admission.Kind{"read": admission.Read, "write": admission.Write, "listing": admission.Listing}
+
 func newAdmission(c *Core) *Admission {
-	a := &Admission{readGate: admission.NewGate(), writeGate: admission.NewGate(), listingGate: admission.NewGate(), requestSlots: c.RequestSlots}
+	a := &Admission{core: c, gates: admission.NewGates()}
 	a.queueStats = map[string]func() admission.Stats{
-		"read": a.readGate.Stats, "write": a.writeGate.Stats, "listing": a.listingGate.Stats,
 		"request": c.RequestSlots.Stats, "body": c.BodyMemory.Stats, "answer": c.AnswerMemory.Stats, "connection": c.ConnSlots.Stats,
 		"overdraft": c.BodyMemory.overdraftSlot.Stats, "page": c.CostlyPageSlots.Stats, "processor": c.CPUSlots.Stats,
+	}
+	for name, kind := range laneKinds {
+		a.queueStats[name] = func() admission.Stats { return a.gates.Stats(kind) }
 	}
 	return a
 }
@@ -51,26 +56,39 @@ func ClientName(secret, address string) string {
 	return traffic.Host(address)
 }
 
-func (a *Admission) gate(writes bool) *admission.Gate {
+// KindOf returns the kind of lane of a request that is no listing.
+func KindOf(writes bool) admission.Kind {
 	if writes {
-		return a.writeGate
+		return admission.Write
 	}
-	return a.readGate
+	return admission.Read
 }
 
-// Enter waits for the turn of a request that has arrived completely. After success, the caller must end the ticket.
-func (a *Admission) Enter(ctx context.Context, writes bool, r admission.Request) (admission.Ticket, error) {
-	ticket, err := a.gate(writes).Acquire(ctx, r)
-	return ticket, explainRefusal(err, errQueueTimeout)
+func (a *Admission) laneOf(kind admission.Kind, key []byte, cost int) admission.Lane {
+	t := a.core.Client.Table()
+	if len(key) == 0 || t == nil || len(t.Partitions) == 0 {
+		return admission.Lane{Kind: kind}
+	}
+	p := &t.Partitions[ring.PartitionOf(key, uint32(len(t.Partitions)))]
+	return admission.LaneOf(kind, p.Primary.Node, p, cost)
 }
 
-// ListingCost is the cost of a listing or a count, which asks every node.
-const ListingCost = 16
+// listingCost is the cost of a listing or a count, which asks every node.
+const listingCost = 16
 
-// EnterListing is Enter for a listing or a count.
-func (a *Admission) EnterListing(ctx context.Context, r admission.Request) (admission.Ticket, error) {
-	ticket, err := a.listingGate.Acquire(ctx, r)
-	return ticket, explainRefusal(err, errQueueTimeout)
+// Enter waits for the turn of a request that has arrived completely. key is nil unless it has just one. After success,
+// the caller must pass the turn to the cluster with admission.WithTurn, and end it.
+func (a *Admission) Enter(
+	ctx context.Context, kind admission.Kind, key []byte, r admission.Request,
+) (*admission.Turn, error) {
+	if kind == admission.Listing {
+		r.Cost = listingCost
+	}
+	turn, err := a.gates.Enter(ctx, a.laneOf(kind, key, r.Cost), r)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, errStalled
+	}
+	return turn, explainRefusal(err, errQueueTimeout)
 }
 
 // explainRefusal returns the error for a client. late is that of a request whose time is over.
@@ -86,34 +104,36 @@ func explainRefusal(err, late error) error {
 	return late
 }
 
-// SampleSocketLag follows the first read of a request. For a sample of the requests, it measures how long they have waited in
-// their sockets.
-func (a *Admission) SampleSocketLag(from net.Conn) {
-	if rand.IntN(requestsPerLagSample) == 0 {
-		age := socket.SinceLastReceive(socket.TCPConnOf(from))
-		a.readGate.ObserveLag(age)
-		a.writeGate.ObserveLag(age)
-		a.listingGate.ObserveLag(age)
+// SocketWait returns how long the request that was just read has waited in its socket. A gateway without spare CPU time
+// has a queue there. Asking costs a system call, so the result is 0 unless other requests wait or are refused.
+func (a *Admission) SocketWait(from net.Conn) time.Duration {
+	if !a.HasWaiters() && !a.AnyClientFloods() {
+		return 0
 	}
+	return socket.SinceLastReceive(socket.TCPConnOf(from))
 }
 
 // HasWaiters reports whether any request waits for its turn.
 func (a *Admission) HasWaiters() bool {
-	return a.readGate.Stats().Waiting+a.writeGate.Stats().Waiting+a.listingGate.Stats().Waiting+a.requestSlots.Stats().Waiting > 0
+	g := a.gates
+	return g.Stats(admission.Read).Waiting+g.Stats(admission.Write).Waiting+g.Stats(admission.Listing).Waiting+
+		a.core.RequestSlots.Stats().Waiting > 0
 }
 
 // AnyClientFloods reports whether ShouldRefuse may be true for any caller. It costs almost nothing.
 func (a *Admission) AnyClientFloods() bool {
-	return a.readGate.AnyFlooding() || a.writeGate.AnyFlooding() || a.requestSlots.AnyFlooding()
+	return a.gates.AnyFlooding() || a.core.RequestSlots.AnyFlooding()
 }
 
-// ShouldRefuse reports whether a frontend should answer with ErrOverload after a pause, without looking at the rest of
-// the request. wouldWait says that the request would have to wait for a slot for its connection.
-func (a *Admission) ShouldRefuse(writes bool, c admission.Caller, wouldWait bool) (pause time.Duration, refused bool) {
-	if pause, refused = a.gate(writes).ShouldRefuse(c, wouldWait); refused {
+// ShouldRefuse reports whether a frontend should answer a request for one key with ErrOverload after a pause, without
+// looking at the rest of it. wouldWait says that the request would have to wait for a slot for its connection.
+func (a *Admission) ShouldRefuse(
+	writes bool, key []byte, r *admission.Request, wouldWait bool,
+) (pause time.Duration, refused bool) {
+	if pause, refused = a.gates.ShouldRefuse(a.laneOf(KindOf(writes), key, r.Cost), r, wouldWait); refused {
 		return pause, true
 	}
-	return a.requestSlots.ShouldRefuse(c, wouldWait)
+	return a.core.RequestSlots.ShouldRefuse(r, wouldWait)
 }
 
 func (a *Admission) concerns(now time.Time, meter *traffic.Meter) []*kringv1.Concern {
@@ -148,7 +168,7 @@ func (a *Admission) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(refusedDesc, prometheus.CounterValue, float64(s.Refused), kind)
 		out <- prometheus.MustNewConstMetric(queuedDesc, prometheus.GaugeValue, float64(s.Waiting), kind)
 	}
-	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.readGate.Limit()), "read")
-	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.writeGate.Limit()), "write")
-	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.listingGate.Limit()), "listing")
+	for name, kind := range laneKinds {
+		out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.gates.Limit(kind)), name)
+	}
 }

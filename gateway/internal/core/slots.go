@@ -19,7 +19,6 @@ var (
 	wantedShare = 0.5
 	// How long a full accept queue waits for a header, which may be that of a probe.
 	minIdleBeforeEviction = 250 * time.Millisecond
-	requestsPerLagSample  = 16 // one in so many requests is a sample of the lag, because each sample costs a system call
 )
 
 // Slots shares the open connections of all frontends between clients.

@@ -17,13 +17,14 @@ const longPipelineTasks = 16
 // admissionState is a connection's part in admission.
 type admissionState struct {
 	connSlot *core.Slot // nil: it has none
-	// requestTicket and gateTicket are the slots of the pipeline that runs. A command that blocks must end them before
+	// requestTicket and turn are the slots of the pipeline that runs. A command that blocks must end them before
 	// it waits.
-	requestTicket, gateTicket admission.Ticket
-	clientGone                func() bool // caches the method value pollClientGone
-	halfClosed                bool        // the client's data has ended right behind its commands
-	waitedForMemory           bool        // the next command has waited for its memory
-	remoteAddress             string
+	requestTicket   admission.Ticket
+	turn            *admission.Turn
+	clientGone      func() bool // caches the method value pollClientGone
+	halfClosed      bool        // the client's data has ended right behind its commands
+	waitedForMemory bool        // the next command has waited for its memory
+	remoteAddress   string
 }
 
 // clientName returns the name under which the connection's commands wait.
@@ -93,7 +94,7 @@ func (c *conn) reserveMemory(bytes int) error {
 // memoryWaitFunc returns a function that waits for further bytes of a charge.
 func (c *conn) memoryWaitFunc(memory *core.MemoryCharge) func(bytes int) error {
 	return func(bytes int) error {
-		c.gateTicket.ReleaseUnmeasured()
+		c.turn.Leave()
 		return memory.WaitAdd(c.ctx, admission.Request{Cost: bytes, CallerGone: c.clientGone})
 	}
 }
@@ -120,19 +121,31 @@ func (c *conn) awaitAdmission(tasks []*task, keys, bytes int) (err error) {
 		c.pollClientGone()
 	}
 	if !r.Backpressured {
-		c.Admission.SampleSocketLag(c.socket)
+		r.PriorWait = c.Admission.SocketWait(c.socket)
 	}
 	if c.requestTicket, err = c.RequestSlots.Enter(c.ctx, r); err != nil {
 		return err
 	}
-	r.Cost = admission.Cost(keys, bytes)
-	if writes := slices.ContainsFunc(tasks, func(t *task) bool { return t.mayWrite }); writes || !slices.ContainsFunc(tasks, (*task).isListing) {
-		c.gateTicket, err = c.Admission.Enter(c.ctx, writes, r)
-	} else {
-		r.Cost = core.ListingCost
-		c.gateTicket, err = c.Admission.EnterListing(c.ctx, r)
+	r.Cost, r.MaxStall = admission.Cost(keys, bytes), c.config.commandTimeout
+	kind, key := core.KindOf(slices.ContainsFunc(tasks, func(t *task) bool { return t.mayWrite })), []byte(nil)
+	switch {
+	case kind == admission.Read && slices.ContainsFunc(tasks, (*task).isListing):
+		kind, r.MaxStall = admission.Listing, 0
+	case len(tasks) == 1 && len(tasks[0].keyAccesses) == 1:
+		key = []byte(tasks[0].keyAccesses[0].key)
+	}
+	c.turn, err = c.Admission.Enter(c.ctx, kind, key, r)
+	for _, t := range tasks {
+		t.turn = c.turn
 	}
 	return err
+}
+
+// leaveGates frees the turns of tasks that begin to wait for something other than the cluster.
+func leaveGates(tasks []*task) {
+	for _, t := range tasks {
+		t.turn.Leave()
+	}
 }
 
 func (t *task) isListing() bool {
@@ -140,6 +153,6 @@ func (t *task) isListing() bool {
 }
 
 func (c *conn) releaseAdmission() {
-	c.gateTicket.Release()
+	c.turn.End()
 	c.requestTicket.Release()
 }

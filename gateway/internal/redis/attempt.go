@@ -149,6 +149,7 @@ func (at *attempt) awaitMemory(bytes int) error {
 		return errNoReadAheadMemory
 	}
 	at.scheduler.markLongRunning(keysToWrite(at.tasks))
+	leaveGates(at.tasks)
 	err := at.memory.WaitAdd(at.timeLimit.parent, admission.Request{Cost: bytes, Deadline: at.hardDeadline(), CallerGone: at.clientGaveUp})
 	if err == nil && at.extendDeadline(time.Since(at.began)) != nil {
 		at.memory.Add(-bytes)

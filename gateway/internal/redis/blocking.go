@@ -76,7 +76,7 @@ func (c *conn) tryBlocking(t *task, bytes int) (o waiters.Outcome, seen uint64) 
 			socket.PeerClosed(c.tcp) {
 			break
 		}
-		c.gateTicket.ReleaseUnmeasured()
+		c.turn.Leave()
 		select {
 		case <-time.After(blockingRetryDelay):
 		case <-c.stopped:

@@ -30,7 +30,8 @@ type timeLimit struct {
 
 // newTimeLimit returns the time limit of tasks, which use the shares of the first one's client. The caller must end it.
 func (s *Server) newTimeLimit(tasks []*task, deadline time.Time) *timeLimit {
-	l := &timeLimit{parent: admission.WithCaller(s.ctx, tasks[0].caller), initialDeadline: deadline, deadline: deadline}
+	parent := admission.WithTurn(admission.WithCaller(s.ctx, tasks[0].caller), tasks[0].turn)
+	l := &timeLimit{parent: parent, initialDeadline: deadline, deadline: deadline}
 	l.ctx, l.cancel = context.WithDeadline(l.parent, deadline)
 	return l
 }
@@ -63,6 +64,7 @@ func (at *attempt) chargeCPU(steps int) error {
 		return nil
 	}
 	at.releaseCPU()
+	leaveGates(at.tasks) // the processors limit it from now on
 	caller := at.tasks[0].caller
 	if at.CPUSlots.Resize(&at.cpuTicket, caller, 1, false) {
 		return nil

@@ -217,15 +217,15 @@ func (c *conn) addWatches(call *call) error {
 	for size := len(keys); len(keys) > 0; {
 		piece := keys[:min(size, len(keys))]
 		results, err := core.ReadMetered(c.callerContext(), memory, c.memoryWaitFunc(memory), func(ctx context.Context) ([]client.OpResult, int, error) {
-			turn, err := c.Admission.Enter(ctx, false, admission.Request{
+			turn, err := c.Admission.Enter(ctx, admission.Read, nil, admission.Request{
 				Caller: memory.Caller, Cost: admission.Cost(len(piece), 0),
-				Deadline: time.Now().Add(c.config.clientTimeout),
+				Deadline: time.Now().Add(c.config.clientTimeout), MaxStall: c.config.commandTimeout,
 			})
 			if err != nil {
 				return nil, 0, err
 			}
-			defer turn.Release()
-			ctx, cancel := context.WithTimeout(ctx, c.config.commandTimeout)
+			defer turn.End()
+			ctx, cancel := context.WithTimeout(admission.WithTurn(ctx, turn), c.config.commandTimeout)
 			defer cancel()
 			results, err := c.Client.Atomic(ctx, getOpsFor(piece))
 			return results, 0, err // only the versions stay

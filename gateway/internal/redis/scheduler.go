@@ -49,6 +49,9 @@ func (s *keyScheduler) awaitRound(j *job) *round {
 	if !waits {
 		return r
 	}
+	if len(j.keys) == 1 { // more jobs with several keys would only conflict more
+		leaveGates(j.tasks)
+	}
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	for {

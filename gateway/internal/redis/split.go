@@ -30,6 +30,7 @@ func (s *Server) executeInChunks(t *task) {
 		part := whole
 		part.args, part.keyAccesses = append([]string{whole.name}, whole.args[1+done:1+end]...), whole.keyAccesses[done:end]
 		piece := &task{steps: []step{part}, keyAccesses: part.keyAccesses, mayWrite: t.mayWrite, caller: t.caller, memory: t.memory}
+		piece.turn = t.turn
 		err := s.executeTasks([]*task{piece})
 		if isLimitError(err) && size > 1 { // the values are too large together
 			size /= 2

@@ -25,6 +25,7 @@ type task struct {
 	keyAccesses []keyAccess                 // the keys that the steps declare
 	mayWrite    bool                        // a step may write
 	caller      admission.Caller            // the client whose share of the memory it uses
+	turn        *admission.Turn             // that of its pipeline; nil: none
 	memory      *core.MemoryCharge          // the charge of its attempts without other tasks; nil: each has its own
 	socket      *net.TCPConn                // its client's socket; nil: unknown
 

@@ -31,9 +31,9 @@ func (srv *Server) refuseIfFlooding(x *exchange.Exchange, r *http.Request) error
 	if !srv.core.Admission.AnyClientFloods() || !isKeyPath(r.URL.Path) || strings.Contains(r.URL.RawQuery, "wait=") {
 		return nil
 	}
-	pause, refused := srv.core.Admission.ShouldRefuse(exchange.IsWrite(r), x.Caller, false)
-	if !refused {
-		return nil
+	key, err := keyFromPath(r.URL)
+	if err != nil {
+		return err
 	}
-	return x.RefuseOverloaded(pause)
+	return x.RefuseIfFlooding(key)
 }

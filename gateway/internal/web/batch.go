@@ -415,14 +415,19 @@ func growStack(index int) byte {
 // admitAndRun waits for the turn of a line, and runs it.
 func (b *batch) admitAndRun(ctx context.Context, number uint64, op *lineOp) batchAnswer {
 	r := admission.Request{Caller: b.admissionCaller, Cost: admission.Cost(1, len(op.value))}
-	ticket, err := b.server.core.Admission.Enter(ctx, op.kind != client.OpGet, r)
+	r.MaxStall = cmp.Or(b.timeout, b.server.core.Limits.DefaultTimeout, client.DefaultTimeout)
+	key := op.key
+	if op.kind == client.OpDeletePrefix {
+		key = nil
+	}
+	turn, err := b.server.core.Admission.Enter(ctx, core.KindOf(op.kind != client.OpGet), key, r)
 	if err != nil {
 		return failedLine(number, inorder.Refusal(ctx, kverr.As(err)), op.kind == client.OpGet)
 	}
-	defer ticket.Release()
-	answer := b.runOp(ctx, number, op)
+	defer turn.End()
+	answer := b.runOp(admission.WithTurn(ctx, turn), number, op)
 	if inorder.Deferred(ctx) { // it may have taken no time, and would make an overloaded cluster look fast
-		ticket.ReleaseUnmeasured()
+		turn.Leave()
 	}
 	return answer
 }

@@ -89,7 +89,8 @@ func TestDeferredLinesDoNotHideAnOverload(t *testing.T) {
 			})
 		}
 		var peak int64
-		for range 30 {
+		<-time.After(time.Second) // each lane has begun with its initial window
+		for range 20 {
 			<-time.After(100 * time.Millisecond)
 			peak = max(peak, cluster.inProgress.Load())
 		}

@@ -42,6 +42,7 @@ func (srv *Server) getElements(x *exchange.Exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	x.Key = key
 	page, err := exchange.AdmitAndRead(x, timeout, 1, func(ctx context.Context) (any, int, error) {
 		page, err := srv.store.Elements(ctx, key, from, limit)
 		return page, 0, err // a page is too short to be counted

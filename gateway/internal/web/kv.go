@@ -68,6 +68,7 @@ func (srv *Server) readKey(x *exchange.Exchange, r *http.Request, call readCall)
 			return v, false, err
 		}
 	}
+	x.Key = key
 	v, err = exchange.AdmitAndRead(x, timeout, 1, func(ctx context.Context) (client.Value, int, error) {
 		v, err := call(ctx, key)
 		x.ClusterLatency = time.Since(x.Started)

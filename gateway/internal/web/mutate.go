@@ -177,6 +177,7 @@ func parseMutation(x *exchange.Exchange, r *http.Request, parameters ...string) 
 	if m.key, err = keyFromPath(r.URL); err != nil {
 		return m, err
 	}
+	x.Key = m.key
 	if m.query, m.timeout, err = x.QueryAndTimeout(append(parameters, "timeout", "current")...); err != nil {
 		return m, err
 	}

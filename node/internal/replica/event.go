@@ -66,6 +66,9 @@ type Propose struct {
 	// Others has the keys of a transaction that belong to other partitions, sorted by partition. This partition is then the
 	// home of the transaction (package txn). Answer.States continues with their checks.
 	Others []txn.Share
+	// Parked is set by the core if the proposal waits for a handover, or for its only key. A transaction that waits for
+	// some of its keys is not parked: more of them in flight would only conflict more.
+	Parked bool
 	// Reservation is the ID under which a transaction of gets reserves its keys. Any other proposal passes that reservation
 	// and ends it. 0: none.
 	Reservation uint64

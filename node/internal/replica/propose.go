@@ -39,7 +39,11 @@ func (ev *Propose) isPrefetched(p *partition, mayHoldExpired bool) bool {
 // deferOrRefuse defers or refuses a proposal that this node cannot take now, and reports whether it has.
 func (c *Core) deferOrRefuse(p *partition, ev *Propose) bool {
 	refusal, refused := c.routingRefusal(p, ev.Epoch)
-	if refused && !c.tryDefer(p, deferredRequest{propose: ev, epoch: ev.Epoch}, ev.Deadline) {
+	switch {
+	case !refused:
+	case c.tryDefer(p, deferredRequest{propose: ev, epoch: ev.Epoch}, ev.Deadline):
+		ev.Parked = true
+	default:
 		refusal.Token = ev.Token
 		c.answer(refusal)
 	}

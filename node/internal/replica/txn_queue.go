@@ -46,7 +46,9 @@ func (l *partitionLog) queueProposal(ev *Propose) {
 	n := l.c.newReadSet(l.p)
 	n.addProposal(ev)
 	ev.Ahead = nil // the pins have replaced it
-	l.serveOrEnqueue(ev, n, &w)
+	if l.serveOrEnqueue(ev, n, &w) && w.Blocked && len(w.Keys) == 1 && len(ev.Others) == 0 {
+		ev.Parked = true
+	}
 }
 
 // queueRead handles a read whose value the caller cannot use. The key has expired, is locked, or may have been locked when the

@@ -42,6 +42,7 @@ type Waiter struct {
 	Bytes       int      // the memory that the request holds
 	Deadline    Time
 	Stored      Stored // nil: the request needs none. If Wait returns true, the Table releases it
+	Blocked     bool   // set by Wait: the request waits for another one, and not only for its stored states
 }
 
 // waiter is a place in the queue.
@@ -87,6 +88,7 @@ func (t *Table) Wait(r *Waiter) bool {
 	if !o.exists() {
 		return false
 	}
+	r.Blocked = o.blocked
 	w, request := probe, r.Request
 	w.deadline = t.giveUpAt(r.Deadline)
 	w.serve = func() { t.log.Serve(request) }

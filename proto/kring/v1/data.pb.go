@@ -139,8 +139,10 @@ func (NearRefusal) EnumDescriptor() ([]byte, []int) {
 }
 
 type BatchRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Requests []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
+	// When the frame was sent, by the node's clock; 0: not known. The timeouts of its mutations count from then.
+	SentAtMillis  uint64 `protobuf:"varint,2,opt,name=sent_at_millis,json=sentAtMillis,proto3" json:"sent_at_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -182,11 +184,24 @@ func (x *BatchRequest) GetRequests() []*Request {
 	return nil
 }
 
+func (x *BatchRequest) GetSentAtMillis() uint64 {
+	if x != nil {
+		return x.SentAtMillis
+	}
+	return 0
+}
+
 type BatchResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Responses []*Response            `protobuf:"bytes,1,rep,name=responses,proto3" json:"responses,omitempty"`
 	// Requests wait for the disk of this node. The client should not hold new ones back until those are answered.
-	WaitsForDisk  bool `protobuf:"varint,2,opt,name=waits_for_disk,json=waitsForDisk,proto3" json:"waits_for_disk,omitempty"`
+	WaitsForDisk bool   `protobuf:"varint,2,opt,name=waits_for_disk,json=waitsForDisk,proto3" json:"waits_for_disk,omitempty"`
+	ClockMillis  uint64 `protobuf:"varint,3,opt,name=clock_millis,json=clockMillis,proto3" json:"clock_millis,omitempty"` // the node's monotonic clock; 0: the node sends none of the following fields
+	// The client may have in flight what the node answers it within this time; 0: the least horizon.
+	HorizonMillis uint32   `protobuf:"varint,4,opt,name=horizon_millis,json=horizonMillis,proto3" json:"horizon_millis,omitempty"`
+	Drain         bool     `protobuf:"varint,5,opt,name=drain,proto3" json:"drain,omitempty"`                             // the client should send only a part of that, so that the node can measure its latency
+	Parked        []uint64 `protobuf:"varint,6,rep,packed,name=parked,proto3" json:"parked,omitempty"`                    // IDs of requests that wait for a lock or a handover, and no longer count as in flight
+	SlowWrites    bool     `protobuf:"varint,7,opt,name=slow_writes,json=slowWrites,proto3" json:"slow_writes,omitempty"` // writes have recently waited in the node, so their latency is not that of the distance
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -231,6 +246,41 @@ func (x *BatchResponse) GetResponses() []*Response {
 func (x *BatchResponse) GetWaitsForDisk() bool {
 	if x != nil {
 		return x.WaitsForDisk
+	}
+	return false
+}
+
+func (x *BatchResponse) GetClockMillis() uint64 {
+	if x != nil {
+		return x.ClockMillis
+	}
+	return 0
+}
+
+func (x *BatchResponse) GetHorizonMillis() uint32 {
+	if x != nil {
+		return x.HorizonMillis
+	}
+	return 0
+}
+
+func (x *BatchResponse) GetDrain() bool {
+	if x != nil {
+		return x.Drain
+	}
+	return false
+}
+
+func (x *BatchResponse) GetParked() []uint64 {
+	if x != nil {
+		return x.Parked
+	}
+	return nil
+}
+
+func (x *BatchResponse) GetSlowWrites() bool {
+	if x != nil {
+		return x.SlowWrites
 	}
 	return false
 }
@@ -2255,12 +2305,19 @@ var File_kring_v1_data_proto protoreflect.FileDescriptor
 
 const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
-	"\x13kring/v1/data.proto\x12\bkring.v1\x1a\x14kring/v1/error.proto\x1a\x13kring/v1/ring.proto\"=\n" +
+	"\x13kring/v1/data.proto\x12\bkring.v1\x1a\x14kring/v1/error.proto\x1a\x13kring/v1/ring.proto\"c\n" +
 	"\fBatchRequest\x12-\n" +
-	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"g\n" +
+	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\x12$\n" +
+	"\x0esent_at_millis\x18\x02 \x01(\x04R\fsentAtMillis\"\x80\x02\n" +
 	"\rBatchResponse\x120\n" +
 	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\x12$\n" +
-	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\xfe\t\n" +
+	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\x12!\n" +
+	"\fclock_millis\x18\x03 \x01(\x04R\vclockMillis\x12%\n" +
+	"\x0ehorizon_millis\x18\x04 \x01(\rR\rhorizonMillis\x12\x14\n" +
+	"\x05drain\x18\x05 \x01(\bR\x05drain\x12\x16\n" +
+	"\x06parked\x18\x06 \x03(\x04R\x06parked\x12\x1f\n" +
+	"\vslow_writes\x18\a \x01(\bR\n" +
+	"slowWrites\"\xfe\t\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +

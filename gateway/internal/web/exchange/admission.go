@@ -11,7 +11,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
-	"github.com/kringdb/kring/internal/socket"
+	"github.com/kringdb/kring/ring/client"
 )
 
 // A request waits for each scarce thing when it needs it: for a slot among the requests in flight, for the memory of
@@ -23,7 +23,7 @@ func IsWrite(r *http.Request) bool { return r.Method != http.MethodGet && r.Meth
 
 // admissionRequest describes the request to a gate or a budget.
 func (x *Exchange) admissionRequest(caller admission.Caller, cost int) admission.Request {
-	r := admission.Request{Caller: caller, Cost: cost, PriorWait: x.acceptQueueWait + x.budgetWait}
+	r := admission.Request{Caller: caller, Cost: cost, PriorWait: x.connWait + x.budgetWait}
 	if x.Conn != nil {
 		r.CallerGone = x.Conn.ClientGone
 	}
@@ -84,24 +84,27 @@ func (x *Exchange) awaitAdmission(ctx context.Context, timeout time.Duration, co
 		timeout = max(timeout-x.budgetWait, time.Millisecond)
 	}
 	ctx, cancel := x.withTimeout(ctx, timeout)
-	var err error
-	if gates := x.pool.core.Admission; cost == UseListingGate {
-		x.gateTicket, err = gates.EnterListing(ctx, x.admissionRequest(x.Caller, core.ListingCost))
-	} else {
-		x.gateTicket, err = gates.Enter(ctx, IsWrite(x.Request), x.admissionRequest(x.Caller, cost))
+	kind, r := core.KindOf(IsWrite(x.Request)), x.admissionRequest(x.Caller, cost)
+	if cost == UseListingGate {
+		kind = admission.Listing
 	}
+	if _, declared := ctx.Deadline(); !declared {
+		r.MaxStall = client.DefaultTimeout
+	}
+	turn, err := x.pool.core.Admission.Enter(ctx, kind, x.Key, r)
 	if err != nil {
 		cancel()
 		return nil, nil, err
 	}
-	return ctx, func() {
-		x.gateTicket.Release()
+	x.turn = turn
+	return admission.WithTurn(ctx, turn), func() {
+		turn.End()
 		cancel()
 	}, nil
 }
 
 // ReleaseAdmission ends the request's turn, because it begins to wait for something else.
-func (x *Exchange) ReleaseAdmission() { x.gateTicket.ReleaseUnmeasured() }
+func (x *Exchange) ReleaseAdmission() { x.turn.Leave() }
 
 // AdmitAndRead is core.ReadMetered in the request's turn. The result replaces what x.Memory has held.
 func AdmitAndRead[T any](x *Exchange, timeout time.Duration, cost int, read core.MeteredReader[T]) (T, error) {
@@ -134,12 +137,14 @@ func (x *Exchange) DiscardBody(refusal error) {
 	}
 }
 
-// RefuseOverloaded returns core.ErrOverload after a pause. The time that the request has already waited is a part of the pause.
-func (x *Exchange) RefuseOverloaded(pause time.Duration) error {
-	x.DiscardBody(core.ErrOverload)
-	if x.Conn != nil {
-		pause -= max(x.acceptQueueWait, socket.SinceLastReceive(socket.TCPConnOf(x.Conn)))
+// RefuseIfFlooding returns core.ErrOverload after a pause, if the request's client overloads the nodes of the key.
+func (x *Exchange) RefuseIfFlooding(key []byte) error {
+	r := x.admissionRequest(x.Caller, admission.Cost(1, int(max(x.Request.ContentLength, 0))))
+	pause, refused := x.pool.core.Admission.ShouldRefuse(IsWrite(x.Request), key, &r, false)
+	if !refused {
+		return nil
 	}
+	x.DiscardBody(core.ErrOverload)
 	backoff.Sleep(x.Request.Context(), pause)
 	return core.ErrOverload
 }

@@ -28,6 +28,7 @@ type Exchange struct {
 	Memory        core.MemoryCharge  // holds the answer, until the request is finished
 	AccessPurpose core.AccessPurpose // used by Rights
 
+	Key            []byte        // selects the gate of a request that has just one key
 	DefaultTimeout time.Duration // the default of this route; 0: that of the gateway
 
 	Started        time.Time
@@ -46,13 +47,13 @@ type Exchange struct {
 	WriteAuthorized bool                       // the handler has checked the right to write, and begins
 	ObservedPerLine bool                       // each line of the body is a request
 
-	pool            *Pool
-	requestID       string // sent by the client; empty: created from requestNumber
-	requestNumber   uint64
-	bodyState       bodyState
-	acceptQueueWait time.Duration // time spent waiting for the slot of its connection
-	budgetWait      time.Duration // time spent in the queues of budgets
-	gateTicket      admission.Ticket
+	pool          *Pool
+	requestID     string // sent by the client; empty: created from requestNumber
+	requestNumber uint64
+	bodyState     bodyState
+	connWait      time.Duration // time spent in its socket, and waiting for the slot of its connection
+	budgetWait    time.Duration // time spent in the queues of budgets
+	turn          *admission.Turn
 
 	headerValues []byte
 	headerFields []headerField
@@ -68,7 +69,7 @@ func (x *Exchange) WriteHeader(status int) {
 		return
 	}
 	x.Status = status
-	x.gateTicket.Release()
+	x.turn.End()
 	if x.bodyState != bodyDone {
 		httpconn.AbandonBody(x.ResponseWriter, x.bodyState == bodyDeadlineSet, x.pool.core.Limits.BodyGrace)
 	}

@@ -44,7 +44,7 @@ type Conn struct {
 	server          *Server
 	entry           *connEntry    // nil in the accept queue
 	readAhead       []byte        // what was read in the accept queue, and not yet by net/http
-	slotWait        time.Duration // how long that request waited for a slot
+	requestWait     time.Duration // how long the next request has waited in the socket, and for a slot
 	betweenRequests atomic.Bool   // nothing has been read since the last answer
 	remoteAddress   string        // empty until it is needed
 	firstReadDone   bool          // readRequestStart has read from it
@@ -52,12 +52,12 @@ type Conn struct {
 	answerState
 }
 
-// BeginAnswer precedes the answer to a request. It returns the request's connection, and how long the request has waited in the
-// accept queue. The connection is nil if net/http has it unwrapped, or if it belongs to another server.
+// BeginAnswer precedes the answer to a request. It returns the request's connection, and how long the request has waited
+// there. The connection is nil if net/http has it unwrapped, or if it belongs to another server.
 func BeginAnswer(r *http.Request) (c *Conn, waited time.Duration) {
 	if c, _ = r.Context().Value(connKey{}).(*Conn); c != nil {
 		c.answering.Store(true) // until net/http reports the connection idle
-		waited, c.slotWait = c.slotWait, 0
+		waited, c.requestWait = c.requestWait, 0
 	}
 	return c, waited
 }

@@ -168,7 +168,7 @@ func (c *Conn) awaitSlot(pending *core.PendingConn, host string) (slot *core.Slo
 	}
 	identified := time.Now()
 	slot, err = pending.AwaitSlot(client, c.ClientGone)
-	c.slotWait = time.Since(identified)
+	c.requestWait += time.Since(identified)
 	return slot, err
 }
 
@@ -187,7 +187,7 @@ func (c *Conn) identifyClient(pending *core.PendingConn, host string) (client st
 		if n == 0 {
 			return "", nil, err
 		}
-		first = first[:n]
+		first, c.requestWait = first[:n], srv.core.Admission.SocketWait(c.Conn)
 		refused, err = c.refuseIfFlooding(ctx, first, pending)
 		if errors.Is(err, context.Canceled) { // the request has no answer yet
 			return "", first, context.Cause(ctx)

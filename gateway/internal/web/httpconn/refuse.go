@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,7 +15,6 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
-	"github.com/kringdb/kring/internal/socket"
 )
 
 // net/http needs most of the CPU time of a small request. If refusals passed through it, a gateway at three times its
@@ -39,7 +39,7 @@ func (c *Conn) readOrRefuse(p []byte) (int, error) {
 		if err != nil {
 			return n, err
 		}
-		c.server.core.Admission.SampleSocketLag(c.Conn)
+		c.requestWait = c.server.core.Admission.SocketWait(c.Conn)
 		if len(p) < requestBufferBytes || !c.server.core.Admission.AnyClientFloods() || c.ShouldClose() {
 			return n, nil
 		}
@@ -65,13 +65,19 @@ func (c *Conn) refuseIfFlooding(ctx context.Context, read []byte, pending *core.
 	if !ok || len(read) > h.headerBytes+h.BodyBytes || srv.core.Stopping() {
 		return false, nil
 	}
-	first := c.remoteAddress == ""
-	if first {
+	escaped, _, _ := bytes.Cut(h.Target[len(srv.config.KeyPathPrefix):], []byte("?"))
+	key, err := url.PathUnescape(string(escaped))
+	if err != nil {
+		return false, nil //nolint:nilerr // net/http reports it
+	}
+	if c.remoteAddress == "" {
 		c.remoteAddress = c.RemoteAddr().String()
 	}
 	sender := srv.config.ClientAddress(c.remoteAddress, h.forwardedFor)
 	caller := admission.Caller{Client: core.ClientName(string(h.Token), sender)}
-	pause, refused := srv.core.Admission.ShouldRefuse(h.Method != http.MethodGet, caller, pending != nil && pending.WouldWait(caller.Client))
+	r := admission.Request{Caller: caller, Cost: admission.Cost(1, h.BodyBytes), PriorWait: c.requestWait}
+	wouldWait := pending != nil && pending.WouldWait(caller.Client)
+	pause, refused := srv.core.Admission.ShouldRefuse(h.Method != http.MethodGet, []byte(key), &r, wouldWait)
 	if !refused {
 		return false, nil
 	}
@@ -87,9 +93,6 @@ func (c *Conn) refuseIfFlooding(ctx context.Context, read []byte, pending *core.
 	}
 	if _, err := io.CopyN(io.Discard, c.Conn, int64(h.headerBytes+h.BodyBytes-len(read))); err != nil {
 		return true, err
-	}
-	if first { // the connection may have waited to be accepted. Asking costs an eighth of a refusal
-		pause -= socket.SinceLastReceive(socket.TCPConnOf(c))
 	}
 	if !backoff.Sleep(ctx, pause) {
 		return true, ctx.Err()

@@ -60,12 +60,3 @@ func TestAnOutageIsNoOverload(t *testing.T) {
 		})
 	}
 }
-
-func TestAPauseIsNoBacklog(t *testing.T) {
-	var b Backlog
-	b.Observe(time.Second, ms, 0)
-	for at := 4 * time.Second; at <= 4*time.Second+minRoundDuration; at += ms {
-		b.Observe(at, at-time.Second, 1000) // it has waited since the pause began
-	}
-	require.Less(t, b.EstimateWait(4*time.Second+minRoundDuration, 1000), minRoundDuration)
-}
