@@ -43,7 +43,8 @@ func (d diskReader) nodeWithoutSpace(r *request, req *kringv1.Request) ring.Node
 	p := ring.PartitionID(req.Partition)
 	node, maxPressure := d.fullestReplica(p)
 	switch {
-	case maxPressure == pressureNone, req.Op == kringv1.Op_OP_TOUCH && maxPressure == pressureFull:
+	case maxPressure == pressureNone,
+		req.Op == kringv1.Op_OP_TOUCH && maxPressure == pressureFull && len(answerOf(req)) == 0:
 		return ""
 	case req.Op == kringv1.Op_OP_PUT:
 		return d.Refuses(p, []entry.Entry{r.mutation.entry})

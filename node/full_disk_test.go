@@ -37,7 +37,11 @@ func TestVirtualFullDiskTakesWhatShrinks(t *testing.T) {
 		require.Zero(t, both("aaaaa", "bbb"))
 		_, err := c.cl.Touch(t.Context(), c.b, time.Hour)
 		require.NoError(t, err)
+		_, err = c.cl.GetAndTouch(t.Context(), c.b, time.Hour)
+		require.NoError(t, err)
 
+		_, err = c.cl.GetAndTouch(t.Context(), c.b, time.Hour, client.Once("again"))
+		require.Equal(t, kverr.DiskFull, kverr.CodeOf(err), "its answer would be a further copy of the value")
 		require.Equal(t, kverr.DiskFull, put(c.b, "bbb"))
 		require.Equal(t, kverr.DiskFull, put(c.b, "b", client.WithAttributes(client.Attributes{ContentType: "text/plain"})))
 		require.Equal(t, kverr.DiskFull, put(keyIn(otherPartition, "new"), ""))

@@ -58,6 +58,9 @@ func (n *Node) prefetchProposalStates(proposals []*replica.Propose) []*replica.P
 
 func valueBytes(a *replica.Ahead) int {
 	bytes := len(a.State.Value)
+	if a.Kept != nil {
+		bytes += len(a.Kept.Answer)
+	}
 	for i := range a.States {
 		bytes += len(a.States[i].Value)
 	}
