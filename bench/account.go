@@ -147,6 +147,7 @@ type runTotals struct {
 	targetRate       float64   // 0 in a closed loop
 	scheduleEnd      time.Time // no operation was due from then on: the planned end, or an earlier one
 	interruptedAt    time.Time // zero if the run was not interrupted
+	nextDueAt        time.Time // first slot of an open loop after the last answer
 	reachedOpLimit   bool      // Config.Operations has ended the run
 	scheduledOps     uint64    // slots of an open loop before scheduleEnd
 	opsInGracePeriod uint64    // scheduledOps that were due just before scheduleEnd
@@ -186,19 +187,31 @@ func (r *runTotals) computeAccount() (a *Account, rate float64) {
 		p99 := nanosToMicros(int64(max(answers.atQuantile(0.99), timed.atRank(rank))))
 		a.P99 = &p99
 	}
-	if silence := min(r.interruptedAt.Sub(r.lastAnswerAt), r.interruptedAt.Sub(r.warmUpStart)); a.Hanging > 0 && silence > hangThreshold {
+	if silence := r.silence(); a.Hanging > 0 && silence > hangThreshold {
 		a.Outage = silence.Seconds()
 	}
 
 	rate = r.answerRate()
 	switch inTime := float64(a.Answered-a.Behind) / float64(max(1, a.Due-undecided)); {
-	case r.targetRate == 0:
+	case r.targetRate == 0: // a closed loop, or an interruption in a first stage that pauses
 	case r.reachedOpLimit:
 		a.Held = rate >= minInTimeShare*r.targetRate
 	case inTime >= minInTimeShare:
 		a.Held, rate = true, inTime*r.targetRate
 	}
 	return a, rate
+}
+
+// silence returns for how long operations had waited without any answer at the interruption. The time in which none
+// was due, as in a pause between stages, does not count.
+func (r *runTotals) silence() time.Duration {
+	since := r.nextDueAt
+	for i := range r.inFlightAtEnd {
+		if due := r.inFlightAtEnd[i].scheduledAt; due.Before(since) {
+			since = due
+		}
+	}
+	return r.interruptedAt.Sub(latest(since, latest(r.lastAnswerAt, r.warmUpStart)))
 }
 
 // unstartedOps returns the number of slots that no worker has reached.

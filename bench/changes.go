@@ -22,7 +22,7 @@ type Change struct {
 	// Duration is in seconds. That of a running change ends with the run.
 	Duration float64 `json:"duration_seconds"`
 	// During has the seconds that overlap the change. Before and After have up to a minute each, and stop where
-	// another change begins or ends. A period is nil if the run has measured no such second.
+	// another change or a stage begins or ends. A period is nil if the run has measured no such second.
 	Before *Period `json:"before"`
 	During *Period `json:"during"`
 	After  *Period `json:"after"`
@@ -54,6 +54,7 @@ const (
 
 	maxPeriodSeconds = 60  // bounds Before and After
 	minPeriodSeconds = 0.5 // the rate of a shorter time means nothing
+	maxSecondDelay   = 0.1 // by how much a second may overlap the next stage, because timers are late
 )
 
 // clusterChange is a change with times of the generator's clock.
@@ -104,7 +105,9 @@ func latest(a, b time.Time) time.Time {
 }
 
 // measureChanges returns the changes that overlap the measured part, with their periods. The caller holds mu.
-func (r *Recorder) measureChanges(seen []clusterChange, stopped time.Time) (changes []Change, err error) {
+func (r *Recorder) measureChanges(
+	seen []clusterChange, stages []StageResult, stopped time.Time,
+) (changes []Change, err error) {
 	seen = slices.DeleteFunc(seen, func(c clusterChange) bool {
 		return c.begin.After(stopped) || !c.end.IsZero() && !c.end.After(r.measureStart)
 	})
@@ -130,7 +133,7 @@ func (r *Recorder) measureChanges(seen []clusterChange, stopped time.Time) (chan
 		borders = append(borders, at, at+duration)
 	}
 	for i := range changes {
-		if err := r.measurePeriods(&changes[i], borders); err != nil {
+		if err := r.measurePeriods(&changes[i], borders, stages); err != nil {
 			return nil, err
 		}
 	}
@@ -138,7 +141,7 @@ func (r *Recorder) measureChanges(seen []clusterChange, stopped time.Time) (chan
 }
 
 // measurePeriods sets the periods of c. borders has the starts and the ends of all changes.
-func (r *Recorder) measurePeriods(c *Change, borders []float64) (err error) {
+func (r *Recorder) measurePeriods(c *Change, borders []float64, stages []StageResult) (err error) {
 	begin, end := c.At, c.At+max(c.Duration, time.Millisecond.Seconds()) // even a moment has its second
 	earliest, last := begin-maxPeriodSeconds-1, end+maxPeriodSeconds+1   // with the seconds of the change's borders
 	for _, border := range borders {
@@ -146,6 +149,13 @@ func (r *Recorder) measurePeriods(c *Change, borders []float64) (err error) {
 			earliest = max(earliest, border)
 		} else if border > end {
 			last = min(last, border)
+		}
+	}
+	for _, stage := range stages { // another rate would be taken for an effect of the change
+		if stage.At <= begin {
+			earliest = max(earliest, stage.At-maxSecondDelay)
+		} else if stage.At >= end {
+			last = min(last, stage.At+maxSecondDelay)
 		}
 	}
 	within := func(from, to float64) func(*Second) bool {

@@ -38,7 +38,7 @@ const (
 	verdictSlightlyWorse = "worse" // worse, but within the bound
 	verdictBetter        = "better"
 	verdictSame          = "no change seen"
-	verdictUnknown       = "needs repeats"
+	verdictUnknown       = "not known"
 )
 
 // metric is one measured quantity of a run. runValue returns 0 if the run does not have it.
@@ -99,7 +99,7 @@ const (
 
 // Diff compares runs b with runs a. bound is the fraction by which b may be worse, such as 0.05. Diff skips figures
 // that a run lacks, but always ends with the failures and the outages. notes lists what weakens the comparison.
-// Diff fails if the runs have different settings.
+// Diff fails if the runs have different settings, or if one ended in an error.
 func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err error) {
 	if len(a) == 0 || len(b) == 0 || !(bound >= 0) {
 		return nil, nil, errors.New("a comparison needs a run on each side, and a bound of 0 or more")
@@ -107,6 +107,14 @@ func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err 
 	runs := slices.Concat(a, b)
 	if notes, err = checkComparable(runs); err != nil {
 		return nil, nil, err
+	}
+	for _, r := range runs {
+		if err := r.Err(); err != nil {
+			return nil, nil, fmt.Errorf("a run ended in an error: %w", err)
+		}
+		if r.Interrupted && r.Settings.Stages != "" { // its figures are those of other rates
+			return nil, nil, errors.New("a run was interrupted before the end of its --stages: repeat it")
+		}
 	}
 	compared := slices.DeleteFunc(metricsOf(runs), func(f metric) bool {
 		return slices.ContainsFunc(runs, func(r *Result) bool { return !(f.runValue(r) > 0) })
@@ -125,16 +133,12 @@ func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err 
 		d.setVerdict(bound, blind)
 		all = append(all, d)
 	}
+	all = append(all, compareFailures(a, b), compareOutages(a, b))
 	if slices.ContainsFunc(all, func(d Difference) bool { return d.Verdict == verdictUnknown }) && !blind {
-		notes = append(notes, fmt.Sprintf("%q: with %s before and %d after, such a ratio may be chance; "+
+		notes = append(notes, fmt.Sprintf("%q: %s before and %d after cannot tell a change from chance; "+
 			"measure each side with --repeat %d", verdictUnknown, wording.Plural(len(a), "run"), len(b),
 			max(suggestedRepeats, 2*min(len(a), len(b)))))
 	}
-	failures := compareFailures(a, b)
-	if len(all) == 0 && !failures.Regression {
-		return nil, nil, errors.New("the results have no figure in common: compare runs in which operations succeeded")
-	}
-	all = append(all, failures, compareOutages(a, b))
 	regressed := slices.ContainsFunc(all, func(d Difference) bool { return d.Regression })
 	if !regressed && (!slices.ContainsFunc(a, isComplete) || !slices.ContainsFunc(b, isComplete)) {
 		return nil, nil, errors.New("every run of one side was interrupted before its --duration ended: repeat it")
@@ -300,17 +304,18 @@ func (d *Difference) setVerdict(bound float64, blind bool) {
 		worse = 1 / d.Ratio
 	}
 	switch {
-	case worse == 1:
-		d.Verdict = verdictSame
 	case d.Low != nil && *d.Low <= 1 && *d.High >= 1:
 		d.Verdict = verdictSame
 		small := 1 + bound
 		if min(d.RunsA, d.RunsB) > 1 {
 			small = max(small, maxUnchangedFactor)
 		}
-		if max(worse, 1/worse) > small { // the runs cannot show this change, which does not mean that there is none
+		// That the runs cannot show a change does not mean that there is none.
+		if max(worse, 1/worse) > small || max(*d.High, 1 / *d.Low) > max(1+bound, minLargeChangeFactor) {
 			d.Verdict = verdictUnknown
 		}
+	case worse == 1:
+		d.Verdict = verdictSame
 	case d.Low == nil && !blind:
 		d.Verdict = verdictUnknown
 	case worse > 1+bound:

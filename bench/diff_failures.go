@@ -14,6 +14,8 @@ const (
 	// maxFailedShareIncrease is the largest increase of the share of failed operations that is never a regression. If
 	// none failed before, regressionFailedShare is always one.
 	maxFailedShareIncrease, regressionFailedShare = 0.001, 0.01
+	// maxUnnoticedFailedShare is the largest change of a small share that "no change seen" may leave open.
+	maxUnnoticedFailedShare = 0.02
 	// failedShareRelStdDev is the assumed standard deviation of that share between equal runs, as a part of the share.
 	failedShareRelStdDev = 0.03
 	// failedShareZScore is how many standard deviations the share exceeds by chance in one of a hundred comparisons.
@@ -68,7 +70,14 @@ func compareFailures(a, b []*Result) Difference {
 	if before.mean == 0 {
 		half = min(half, 0.9*regressionFailedShare)
 	}
-	return compareByDifference(share.name, before.mean, after.mean, half, a, b)
+	d := compareByDifference(share.name, before.mean, after.mean, half, a, b)
+	change := math.Abs(after.mean - before.mean)
+	isNotable := change > max(maxFailedShareIncrease, (maxUnchangedFactor-1)*before.mean)
+	isVague := change+half > max(maxUnnoticedFailedShare, (minLargeChangeFactor-1)*before.mean)
+	if d.Verdict == verdictSame && (isNotable || isVague) {
+		d.Verdict = verdictUnknown
+	}
+	return d
 }
 
 // compareOutages compares the longest outage of any run, and that of the typical run.
@@ -90,9 +99,9 @@ func compareOutages(a, b []*Result) (d Difference) {
 }
 
 // longestOutage returns the longest time in seconds for which an operation waited beyond the median latency, or for which operations
-// failed in place of the usual answers.
+// failed in place of the usual answers. With stages, the usual answers of a second are those that were due in it.
 func longestOutage(r *Result) float64 {
-	longest := max(0, r.Latency.Max-r.Latency.P50) / 1e6
+	longest := max(0, max(r.Latency.Max, r.FailedAfter.Max)-r.Latency.P50) / 1e6
 	if r.Account != nil {
 		longest = max(longest, r.Account.Outage)
 	}
@@ -108,7 +117,13 @@ func longestOutage(r *Result) float64 {
 	usual, outageSeconds := stats.Median(rates), 0.0
 	for i := range r.Seconds {
 		s := &r.Seconds[i]
-		lost := min(failedShareOfSecond(s), 1-s.PerSecond/usual)
+		if r.Settings.Stages != "" {
+			usual = s.Rate
+		}
+		lost := 0.0 // in a pause
+		if usual > 0 {
+			lost = min(failedShareOfSecond(s), 1-s.PerSecond/usual)
+		}
 		if s.Operations == 0 && r.failedOrMissingOps() > 0 && usual*s.Length >= 1/minOutageLossShare { // the operations wait, and fail in a later second
 			lost = 1
 		}

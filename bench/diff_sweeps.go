@@ -105,8 +105,8 @@ func checkComparableSweeps(sweeps []*SweepResult) (limit float64, notes []string
 	var runs []*Result
 	limit = sweeps[0].LimitP99
 	for _, r := range sweeps {
-		if r.Interrupted || len(r.Steps) == 0 {
-			return 0, nil, errors.New("a sweep ended before it had found the capacity: repeat it")
+		if err := r.Err(); err != nil {
+			return 0, nil, fmt.Errorf("%w: repeat it", err)
 		}
 		run := &Result{Format: r.Format, Target: r.Target, Settings: r.Settings, Machine: r.Machine}
 		run.Settings.Rate = 0 // that of the last step

@@ -45,7 +45,7 @@ func TestDiffOfSweeps(t *testing.T) {
 		{with(1000, limitedGenerator), sweepsWith(2000), 2, verdictBound, "lower bound"},
 		{sweepsWith(1000), with(2000, limitedGenerator), 2, verdictBetter, "lower bound"},
 		{with(1000, func(r *SweepResult) { r.LimitP99 = 950 }),
-			with(2000, func(r *SweepResult) { r.Steps[1].P99 = 990 }), 1, verdictSame, "same --p99-limit"},
+			with(2000, func(r *SweepResult) { r.Steps[1].P99 = 990 }), 1, verdictUnknown, "same --p99-limit"},
 		{sweepsWith(1000), with(100, func(r *SweepResult) { r.Steps[0].Held = false }), 0, verdictWorse, ""},
 	} {
 		all, notes, err := DiffSweeps(test.before, test.after, 0.05)

@@ -60,14 +60,14 @@ func TestDiffFindsRegressions(t *testing.T) {
 	assert.Equal(t, []any{verdictSlightlyWorse, false}, []any{d.Verdict, d.Regression}, "within the bound")
 	d = diff(t, steady, repeats(140, 60, 110, 50), 0.05)[figure]
 	assert.Less(t, d.Ratio, 0.9)
-	assert.Equal(t, []any{verdictSame, false}, []any{d.Verdict, d.Regression}, "which may be chance")
+	assert.Equal(t, []any{verdictUnknown, false}, []any{d.Verdict, d.Regression}, "which may be chance")
 	d = diff(t, repeats(100), repeats(90), 0.05)[figure]
 	assert.Nil(t, d.Low)
 	assert.True(t, d.Regression, "a single short run each: the ratio alone decides")
 	assert.False(t, diff(t, repeats(100), repeats(96), 0.05)[figure].Regression)
 
 	failing := repeats(100)
-	failing[0].Failed = 10
+	failing[0].Operations, failing[0].Failed = 10_000, 100
 	assert.True(t, diff(t, repeats(100), failing, 0.05)["share that failed"].Regression)
 	assert.Equal(t, verdictSame, diff(t, failing, failing, 0.05)["share that failed"].Verdict)
 	assert.Equal(t, verdictBetter, diff(t, failing, repeats(100), 0.05)["share that failed"].Verdict)

@@ -30,6 +30,11 @@ func NewLive(w io.Writer, title string, width int) *Live {
 	return &Live{w: w, title: title, width: max(width, 40), errorCounts: make(map[string]uint64)}
 }
 
+// Reset prepares l for another run, which it draws below the present text.
+func (l *Live) Reset() {
+	*l = Live{w: l.w, title: l.title, width: l.width, errorCounts: make(map[string]uint64), err: l.err}
+}
+
 // Err returns the first write error.
 func (l *Live) Err() error { return l.err }
 

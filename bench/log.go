@@ -1,7 +1,9 @@
 package bench
 
 import (
+	"bytes"
 	"encoding/csv"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -9,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
@@ -16,21 +19,48 @@ import (
 
 // HistogramLog writes latencies in HdrHistogram's log format, version 1.3. Each second has one line for each kind of
 // operation, tagged with the kind. Values are nanoseconds from the intended start. Every HdrHistogram tool can merge
-// the logs of several generators or runs. Err returns the first write error. HistogramLog is not safe for concurrent
-// use.
+// the logs of several generators or runs. Err returns the first write error.
 type HistogramLog struct {
-	w           *hdr.HistogramLogWriter
+	out io.Writer
+
+	mu          sync.Mutex
+	w           *hdr.HistogramLogWriter // writes to pending
+	pending     bytes.Buffer            // lines that flush has not yet written to out
 	wroteHeader bool
 	err         error
 }
 
+// maxPendingLogBytes bounds the lines of a HistogramLog whose reader has stopped.
+const maxPendingLogBytes = 64 << 20
+
 // NewHistogramLog returns a HistogramLog that writes to w.
 func NewHistogramLog(w io.Writer) *HistogramLog {
-	return &HistogramLog{w: hdr.NewHistogramLogWriter(w)}
+	l := &HistogramLog{out: w}
+	l.w = hdr.NewHistogramLogWriter(&l.pending)
+	return l
 }
 
 // Err returns the first write error.
-func (l *HistogramLog) Err() error { return l.err }
+func (l *HistogramLog) Err() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.err
+}
+
+// flush writes the pending lines. It may block, but does not delay writeInterval.
+func (l *HistogramLog) flush() {
+	l.mu.Lock()
+	lines := bytes.Clone(l.pending.Bytes())
+	l.pending.Reset()
+	l.mu.Unlock()
+	if len(lines) == 0 {
+		return
+	}
+	_, err := l.out.Write(lines)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.writeUnlessFailed(func() error { return err })
+}
 
 func (l *HistogramLog) writeUnlessFailed(write func() error) {
 	if l.err != nil {
@@ -58,6 +88,11 @@ func (l *HistogramLog) writeHeader(start time.Time) {
 // writeInterval writes the operations that ended between from and to. It sets the tag and the times of the histograms
 // in c.
 func (l *HistogramLog) writeInterval(from, to time.Time, c *opStats) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.pending.Len() > maxPendingLogBytes {
+		l.writeUnlessFailed(func() error { return errors.New("its reader has stopped, so the later seconds are missing") })
+	}
 	if !l.wroteHeader {
 		l.writeHeader(from)
 	}
@@ -97,7 +132,8 @@ var csvColumns = []string{
 	"failed", "errors", "outstanding", "late", "skipped", "events",
 }
 
-// csvLastColumns follow the columns of the kinds. Scripts may count columns, so new ones go here.
+// csvLastColumns follow the columns of the kinds. Scripts may count columns, so new ones go here. A new
+// kind moves them, and needs a step in the changelog.
 var csvLastColumns = []string{"rate", "cut_off", "unsent"}
 
 // Second writes one line. It can serve as Config.OnSecond.

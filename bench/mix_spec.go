@@ -3,7 +3,6 @@ package bench
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -69,8 +68,7 @@ func parseWorkload(text string) (namedWorkload, []opShare, error) {
 	if i := slices.Index(WorkloadNames(), w.mix); i >= 0 {
 		w = namedWorkloads[i]
 	} else if share, ok := strings.CutPrefix(w.mix, "reads:"); ok {
-		number, isPercent := strings.CutSuffix(share, "%")
-		reads, err := strconv.ParseFloat(number, 64)
+		reads, isPercent, err := parse.FloatOrPercent(share)
 		if isPercent {
 			reads /= 100
 		}
@@ -102,7 +100,7 @@ func parseMix(text string) (shares []opShare, err error) {
 		}
 		shares, sum = append(shares, s), sum+s.fraction
 	}
-	if sum == 0 || math.IsInf(sum, 0) {
+	if sum == 0 {
 		return nil, fmt.Errorf("the mix %q needs a weight above 0, as in get=80,put=20", text)
 	}
 	for i := range shares {
@@ -126,8 +124,8 @@ func parseShare(item string) (s opShare, err error) {
 		s.ttl = defaultTTL
 	}
 	if hasWeight {
-		s.fraction, err = parse.Float(strings.TrimSuffix(weight, "%"))
-		if err != nil || !(s.fraction >= 0) {
+		s.fraction, _, err = parse.FloatOrPercent(weight)
+		if err != nil || s.fraction < 0 {
 			return s, fmt.Errorf("%q: write a weight of 0 or more, as in %s=20", item, operation)
 		}
 	}
@@ -156,9 +154,11 @@ func (s *opShare) setArgument(text string) (err error) {
 			return nil
 		}
 	}
-	if s.keys, err = strconv.Atoi(text); err != nil || s.keys < 1 || s.keys > WideKeys {
+	keys, err := parse.Int(text, 32)
+	if err != nil || keys < 1 || keys > WideKeys {
 		return fmt.Errorf("write 1 to %d keys for each request, as in %v:10=20", WideKeys, s.kind)
 	}
+	s.keys = int(keys)
 	return nil
 }
 

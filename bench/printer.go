@@ -80,7 +80,7 @@ func (p *Printer) Figures(r *Result) {
 		p.printf(", %d keys %s, %s, seed %d",
 			r.Settings.Keys, r.Settings.Distribution, r.valuesText(), r.Settings.Seed)
 	}
-	p.printf("\n%d operations in %.1f s: %.0f/s, %d failed (%s)", r.Operations, r.Elapsed, r.Throughput, r.Failed, formatErrors(r.Errors))
+	p.printf("\n%s, %d failed (%s)", r.rateText(), r.Failed, formatErrors(r.Errors))
 	if r.CutOff > 0 {
 		p.printf(", %d cut off at the end", r.CutOff)
 	}
@@ -95,15 +95,6 @@ func (p *Printer) Figures(r *Result) {
 	}
 	p.printf("\n")
 	p.printTable(r.KindTable())
-	p.printf("\n%-17s %9s %9s %9s %9s %9s %9s %9s %9s\n",
-		"", "count", "mean", "p50", "p90", "p99", "p99.9", "p99.99", "max")
-	for _, name := range slices.Sorted(maps.Keys(r.Kinds)) {
-		p.printLatencyRow(name+" latency", r.Kinds[name].Latency)
-		if r.Settings.Loop == "open" || r.Settings.Connections > 0 && r.Settings.Connections < r.Settings.Workers {
-			p.printLatencyRow(name+" service", r.Kinds[name].Service)
-		}
-	}
-	p.printLatencyRow("failed after", r.FailedAfter)
 	p.printTable(r.StageTable())
 	p.printTable(r.ChangeTable())
 	p.printProcesses(r)
@@ -115,15 +106,34 @@ func (p *Printer) Figures(r *Result) {
 	p.printThresholds(r.Thresholds)
 }
 
+// rateText returns the successful operations, their time and the quotient. Throughput leaves out the time in which a
+// backlog was answered, so it follows with its own period if it differs.
+func (r *Result) rateText() string {
+	seconds := r.Elapsed
+	if !r.Interrupted {
+		seconds = max(seconds, r.Settings.Duration) // the last answer may come before the end
+	}
+	rate := float64(r.Operations) / max(seconds, time.Nanosecond.Seconds())
+	text := fmt.Sprintf("%d operations in %.1f s: %.0f/s", r.Operations, seconds, rate)
+	if planned := r.Settings.Duration; planned > 0 && !r.Interrupted && math.Round(rate) != math.Round(r.Throughput) {
+		text += fmt.Sprintf(" (%.0f/s in the planned %g s)", r.Throughput, planned)
+	}
+	return text
+}
+
 func (p *Printer) printTable(header []string, rows [][]string) {
 	if len(rows) > 0 {
 		p.printf("\n%s", table.Table{Header: header, Rows: rows}.Text())
 	}
 }
 
-// KindTable returns the rate and the outcomes of each kind of operation as text. It has no rows if the totals of the
-// run say the same.
+// KindTable returns a row of text for each kind of operation, and one with the latency of all failures.
 func (r *Result) KindTable() (header []string, rows [][]string) {
+	latencies := func(s Summary) []string {
+		return []string{
+			formatMicros(s.P50), formatMicros(s.P90), formatMicros(s.P99), formatMicros(s.P999), formatMicros(s.Max),
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(r.Kinds)) {
 		k, remarks := r.Kinds[name], []string{}
 		if k.Misses > 0 {
@@ -132,14 +142,13 @@ func (r *Result) KindTable() (header []string, rows [][]string) {
 		if k.Conflicts > 0 {
 			remarks = append(remarks, formatCount(float64(k.Conflicts))+" met a conflict")
 		}
-		if len(r.Kinds) > 1 || len(remarks) > 0 {
-			rows = append(rows, []string{
-				name, fmt.Sprintf("%.1f", r.RateOf(k)), formatMicros(k.Latency.P50), formatMicros(k.Latency.P99),
-				formatErrors(k.Errors), strings.Join(remarks, ", "),
-			})
-		}
+		rows = append(rows, slices.Concat([]string{name, fmt.Sprintf("%.1f", r.RateOf(k))}, latencies(k.Latency),
+			[]string{formatMicros(k.Service.P99), formatErrors(k.Errors), strings.Join(remarks, ", ")}))
 	}
-	return []string{"operation", "ops/s", "p50", "p99", "errors", ""}, rows
+	if r.FailedAfter.Count > 0 {
+		rows = append(rows, slices.Concat([]string{"failed after", "-"}, latencies(r.FailedAfter), []string{"-", "-", ""}))
+	}
+	return []string{"operation", "ops/s", "p50", "p90", "p99", "p99.9", "max", "service p99", "errors", ""}, rows
 }
 
 // valuesText describes the values of the run. Reads return what earlier runs have left, whatever size was asked for.
@@ -181,18 +190,17 @@ func (r *Result) Verdict() string {
 }
 
 func (r *Result) rateVerdict() string {
-	reached := formatCount(r.Throughput) + "/s"
+	reached := formatCount(r.Throughput) + "/s reached,"
 	switch {
 	case r.Settings.Loop != "open":
-		reached += " reached"
 	case len(r.Stages) > 0:
 		reached = r.stagesVerdict()
 	case r.Held():
-		reached = formatCount(r.Settings.Rate) + "/s held"
+		reached = formatCount(r.Settings.Rate) + "/s held,"
 	default:
-		reached = fmt.Sprintf("%s/s not held: %s", formatCount(r.Settings.Rate), reached+" reached")
+		reached = fmt.Sprintf("%s/s not held: %s", formatCount(r.Settings.Rate), reached)
 	}
-	text := fmt.Sprintf("%s, p99 %s, %s failed", reached, formatMicros(r.Latency.P99), formatCount(float64(r.Failed)))
+	text := fmt.Sprintf("%s p99 %s, %s failed", reached, formatMicros(r.Latency.P99), formatCount(float64(r.Failed)))
 	if a := r.Account; a != nil && a.Hanging+a.Dropped > 0 {
 		text += "; " + a.missingText()
 	}
@@ -260,14 +268,6 @@ func (p *Printer) printProcesses(r *Result) {
 	if r.DiskPerUserByte > 0 {
 		p.printf("%.2f bytes written to disk for each byte stored (%s of keys and values)\n", r.DiskPerUserByte, wording.Size(r.UserBytes))
 	}
-}
-
-func (p *Printer) printLatencyRow(name string, s Summary) {
-	if s.Count == 0 {
-		return
-	}
-	p.printf("%-17s %9d %9s %9s %9s %9s %9s %9s %9s\n", name, s.Count, formatMicros(s.Mean), formatMicros(s.P50),
-		formatMicros(s.P90), formatMicros(s.P99), formatMicros(s.P999), formatMicros(s.P9999), formatMicros(s.Max))
 }
 
 func loopText(s Settings) string {

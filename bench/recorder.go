@@ -135,10 +135,10 @@ func (r *Recorder) recordEvent(at time.Time, label string) {
 	r.events = append(r.events, Event{At: at.Sub(r.measureStart).Seconds(), Label: label})
 }
 
-// finishSecond closes the second that ends now, and adds its counts to the total. It returns false if the second has
+// finishSecond closes the second that ends now, and adds its counts to the total. It drops a second that has
 // no length and no content. For the last second, scheduled is the number of slots in the run: those without an entry
 // are unsent.
-func (r *Recorder) finishSecond(now time.Time, outstanding int, scheduled uint64) (Second, bool) {
+func (r *Recorder) finishSecond(now time.Time, outstanding int, scheduled uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now.Before(r.lastTick) { // the run has ended in its warm-up
@@ -169,11 +169,10 @@ func (r *Recorder) finishSecond(now time.Time, outstanding int, scheduled uint64
 	s.Events = append(s.Events, r.events[r.reportedEvents:]...)
 	r.reportedEvents, r.lastTick = len(r.events), now
 	if s.Length == 0 && sum.totalOps+s.Unsent == 0 && len(s.Events) == 0 {
-		return s, false
+		return
 	}
 	r.seconds = append(r.seconds, s)
 	r.keepDetail(sum)
-	return s, true
 }
 
 // ensureHistogram returns h, and creates its Histogram at the first use.

@@ -30,19 +30,17 @@ func TestRecorderLosesNothing(t *testing.T) {
 	}
 	done := make(chan struct{})
 	go func() { group.Wait(); close(done) }()
-	var ops, failed uint64
-	add := func() {
-		s, _ := r.finishSecond(time.Now(), 0, 0)
-		ops += s.Operations
-		failed += s.Errors["busy"]
-	}
 	for running := true; running; {
 		select {
 		case <-done:
 			running = false
 		default:
 		}
-		add()
+		r.finishSecond(time.Now(), 0, 0)
+	}
+	var ops, failed uint64
+	for _, s := range r.seconds {
+		ops, failed = ops+s.Operations, failed+s.Errors["busy"]
 	}
 	assert.EqualValues(t, workers*each*9/10, ops)
 	assert.EqualValues(t, workers*each/10, failed)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kringdb/kring/proto/kverr"
@@ -63,8 +64,6 @@ type Result struct {
 	Notes []string `json:"notes,omitempty"`
 	// Thresholds has the outcome of each limit in Config.Thresholds.
 	Thresholds []Threshold `json:"thresholds,omitempty"`
-
-	sawWrongAnswer bool // also in the warm-up, which Errors leaves out
 }
 
 // ByKind holds the figures of one kind of operation in a Result.
@@ -120,8 +119,6 @@ func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Resu
 	res.Failed, res.Stages = res.Account.Failed, r.stageResults(b, res.Account)
 	if res.firstMissedStage() >= 0 { // a later stage may have worked off its backlog
 		res.Account.Held, res.Throughput = false, b.answerRate()
-	} else if r.stages != nil && res.Interrupted {
-		res.Throughput = b.answerRate()
 	}
 	if !c.Pace.Open() {
 		res.FewestOfAWorker = slices.MinFunc(r.statsByWorker, func(a, b workerStats) int { return cmp.Compare(a.measuredAnswers, b.measuredAnswers) }).measuredAnswers
@@ -163,7 +160,7 @@ func (r *Runner) buildResult(b *runTotals, stopped time.Time, u cpuUsage) (*Resu
 	res.Notes = append(res.Notes, r.unanswered.notes()...)
 	if r.eventPoller != nil {
 		res.Notes = append(res.Notes, r.eventPoller.notes()...)
-		if res.Changes, err = rec.measureChanges(r.eventPoller.changes.all(), stopped); err != nil {
+		if res.Changes, err = rec.measureChanges(r.eventPoller.changes.all(), res.Stages, stopped); err != nil {
 			return nil, err
 		}
 	}
@@ -185,9 +182,16 @@ func (r *Runner) describeAnswers(res *Result, read valueSizes) {
 			"earlier runs left values with another size than --value-size %s: --load writes all keys again", m.Sizes))
 	}
 	if wrong := r.firstWrongAnswer.Load(); wrong != nil {
-		res.sawWrongAnswer = true
-		res.Notes = append(res.Notes, "the first wrong answer: "+wrong.Message)
+		res.Notes = append(res.Notes, wrongAnswerNote+wrong.Message)
 	}
+}
+
+// wrongAnswerNote begins the note on the first wrong answer. In a saved result, it is the only sign of one in the
+// warm-up or in a sweep.
+const wrongAnswerNote = "the first wrong answer: "
+
+func hasWrongAnswer(notes []string) bool {
+	return slices.ContainsFunc(notes, func(note string) bool { return strings.HasPrefix(note, wrongAnswerNote) })
 }
 
 func (r *Runner) settings() Settings {
@@ -204,7 +208,7 @@ func (r *Runner) settings() Settings {
 	}
 	if m, ok := c.Workload.(*Mix); ok {
 		s.Distribution, s.Keys, s.KeyPrefix = m.Distribution, m.Keys.Count, m.keys.Prefix
-		s.ValueSizes, s.Compressible, s.Seed = m.Sizes.String(), m.Sizes.Compressible, m.Seed
+		s.ValueSizes, s.Compressible, s.Seed = m.Sizes.String(), m.Sizes.Compressible, m.runSeed()
 		if size, ok := m.Sizes.Fixed(); ok {
 			s.ValueSize = size
 		}
@@ -230,7 +234,7 @@ func (r *Result) Err() error {
 	switch n := r.Errors[kverr.Name(kverr.Corrupt)]; {
 	case n > 0:
 		return fmt.Errorf("%d values were read back wrong", n)
-	case r.sawWrongAnswer:
+	case hasWrongAnswer(r.Notes):
 		return errors.New("an answer in the warm-up was wrong")
 	case r.Operations == 0 && r.Failed > 0:
 		return fmt.Errorf("all of %d operations failed: %s", r.Failed, formatErrors(r.Errors))

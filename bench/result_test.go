@@ -130,7 +130,7 @@ func TestResultAddsUp(t *testing.T) {
 func TestPrinterSaysWhatMatters(t *testing.T) {
 	_, text := rich(t)
 	for _, want := range []string{
-		"p99.9", "-- kill n2", "busy=", "get latency", "get service", "put latency", "open loop at 200/s, at most 2 under way",
+		"p99.9", "-- kill n2", "busy=", "\nget ", "service p99", "\nput ", "open loop at 200/s, at most 2 under way",
 		"not sent", "note: ", "were never sent", "200/s not held", " never sent; the load generator was the bottleneck", "600 were due: ",
 	} {
 		assert.Contains(t, text, want)

@@ -79,7 +79,8 @@ type Config struct {
 	Unverified bool
 	// Observe, if not nil, is called for every operation, including the warm-up, from many goroutines.
 	Observe func(Observation)
-	// OnSecond, if not nil, is called once a second with the figures of that second, from one goroutine.
+	// OnSecond, if not nil, is called once a second with the figures of that second, from one goroutine. If it
+	// blocks, the run continues to measure, and the later calls catch up.
 	OnSecond func(Second)
 	// Histograms, if not nil, receives the latencies of each second. The caller must check its Err.
 	Histograms *HistogramLog
@@ -194,7 +195,10 @@ func (r *Runner) Run(ctx context.Context) (*Result, error) {
 	if r.eventPoller != nil {
 		stopEvents = r.eventPoller.startPolling(ctx, r.recorder)
 	}
-	usage, stopped := r.monitorUntilDone(ctx, done)
+	output := newSecondWriter(r.recorder, r.config.OnSecond)
+	var writer sync.WaitGroup
+	writer.Go(output.run)
+	usage, stopped := r.monitorUntilDone(ctx, done, output)
 	var cut time.Time
 	switch {
 	case !unwatch():
@@ -204,7 +208,9 @@ func (r *Runner) Run(ctx context.Context) (*Result, error) {
 	}
 	stopEvents()
 	b := r.collectTotals(stopped, cut)
-	r.reportSecond(stopped, b.scheduledOps)
+	r.finishSecond(stopped, b.scheduledOps)
+	output.close()
+	writer.Wait()
 	return r.buildResult(b, stopped, usage)
 }
 
@@ -223,6 +229,8 @@ func (r *Runner) collectTotals(stopped, cut time.Time) *runTotals {
 		b.scheduleEnd, b.reachedOpLimit = stopped, true
 	}
 	if c.Pace.Open() && b.scheduleEnd.After(r.measureStart) {
+		b.targetRate = r.scheduledRate(r.measureStart, b.scheduleEnd) // without the stages that an interruption has cut
+		b.nextDueAt = r.scheduledTime(r.opsScheduledBefore(latest(b.lastAnswerAt, r.warmUpStart)))
 		b.scheduledOps = r.opsScheduledBefore(b.scheduleEnd) - r.opsScheduledBefore(r.measureStart)
 		b.opsInGracePeriod = r.opsScheduledBefore(b.scheduleEnd) - r.opsScheduledBefore(b.scheduleEnd.Add(-min(maxUnsentGracePeriod, b.latencyGrowthTolerance())))
 	}
@@ -247,7 +255,9 @@ func (r *Runner) scheduledRate(from, to time.Time) float64 {
 	if !to.After(from) {
 		return 0
 	}
-	return math.Round((r.stages.slotsUntil(to) - r.stages.slotsUntil(from)) / to.Sub(from).Seconds())
+	const precision = 1000 // hides the errors of floating point
+	slots := r.stages.slotsUntil(to) - r.stages.slotsUntil(from)
+	return math.Round(precision*slots/to.Sub(from).Seconds()) / precision
 }
 
 // opsScheduledBefore returns the number of slots of an open loop that are due before t.
@@ -268,7 +278,9 @@ func (r *Runner) opsScheduledBefore(t time.Time) uint64 {
 
 // monitorUntilDone closes a second every second until the workers are done. It returns the CPU use of the measured
 // part, and its end. The last second stays open for late events.
-func (r *Runner) monitorUntilDone(ctx context.Context, done <-chan struct{}) (cpuUsage, time.Time) {
+func (r *Runner) monitorUntilDone(
+	ctx context.Context, done <-chan struct{}, output *secondWriter,
+) (cpuUsage, time.Time) {
 	if r.config.WarmUp > 0 {
 		select {
 		case <-done:
@@ -281,26 +293,33 @@ func (r *Runner) monitorUntilDone(ctx context.Context, done <-chan struct{}) (cp
 		stop = r.processMeter.startSampling(context.WithoutCancel(ctx))
 	}
 	before := readCPUUsage()
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
+	defer stop()
 	for {
 		select {
-		case now := <-ticker.C:
-			r.reportSecond(now, 0)
+		case <-time.After(time.Until(r.endOfSecond(time.Now()))):
+			r.finishSecond(time.Now(), 0) // not the time of the timer, which is old if this goroutine was delayed
+			output.wake()
 		case <-done:
-			after := readCPUUsage()
-			stop()
-			return after.since(before), time.Now()
+			stopped := time.Now()
+			return readCPUUsage().since(before), stopped
 		}
 	}
 }
 
-func (r *Runner) reportSecond(now time.Time, scheduled uint64) {
+// endOfSecond returns when to close the second that begins now. It avoids seconds that are so short that a few answers
+// look like a peak: after a delay, and at the planned end, which the last answers follow.
+func (r *Runner) endOfSecond(now time.Time) time.Time {
+	const minLength = time.Second / 2
+	end := r.measureStart.Add(max(0, now.Sub(r.measureStart)).Round(time.Second) + time.Second)
+	if end.Sub(r.measureEnd).Abs() < minLength {
+		return r.measureEnd.Add(minLength)
+	}
+	return end
+}
+
+func (r *Runner) finishSecond(now time.Time, scheduled uint64) {
 	for _, label := range r.unanswered.pollEvents() {
 		r.recorder.recordEvent(now, label)
 	}
-	s, some := r.recorder.finishSecond(now, int(r.inFlightOps.Load()), scheduled)
-	if some && r.config.OnSecond != nil {
-		r.config.OnSecond(s)
-	}
+	r.recorder.finishSecond(now, int(r.inFlightOps.Load()), scheduled)
 }

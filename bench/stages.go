@@ -108,10 +108,11 @@ type scheduledStage struct {
 	begin, end time.Time
 	firstSlot  float64
 
-	mu             sync.Mutex
-	latency        histogram
-	afterEnd       histogram // latency of the answers that came after the end of the stage
-	failed, cutOff uint64
+	mu              sync.Mutex
+	latency         histogram
+	afterEnd        histogram // latency of the answers that came after the end of the stage
+	failed, waiting uint64
+	cutOff          uint64 // the waiting operations, and those that the interruption found without a connection
 }
 
 // newStageSchedule returns nil if there are no stages. The warm-up has the mean rate of the first one.
@@ -174,19 +175,25 @@ func (s *stageSchedule) record(e *opRecord) {
 		}
 	case outcomeFailed:
 		stage.failed++
-	case outcomeInterrupted, outcomeInterruptedUnsent:
+	case outcomeInterrupted:
+		stage.waiting++
+		stage.cutOff++
+	case outcomeInterruptedUnsent:
 		stage.cutOff++
 	case outcomeSkipped:
 	}
 }
 
-// StageResult describes the operations that were due in one stage, whenever they ended.
+// StageResult describes the operations that were due in one stage, whenever they ended. As in Account, Answered,
+// Failed, Waiting and Unsent add up to Due.
 type StageResult struct {
 	Stage    string  `json:"stage"`      // the form that ParseStages reads
 	At       float64 `json:"at_seconds"` // its start, since the measured part began
 	Due      uint64  `json:"due"`
 	Answered uint64  `json:"answered"`
 	Failed   uint64  `json:"failed"`
+	Waiting  uint64  `json:"waiting"`
+	Unsent   uint64  `json:"unsent"`
 	// PerSecond counts the operations that succeeded in time, as Account does for a whole run.
 	PerSecond float64 `json:"operations_per_second"`
 	Latency   Summary `json:"latency"`
@@ -206,8 +213,9 @@ func (r *Runner) stageResults(b *runTotals, a *Account) (results []StageResult) 
 		res := StageResult{
 			Stage: s.String(), At: s.begin.Sub(r.measureStart).Seconds(), Answered: uint64(s.latency.count()),
 			Due:    r.opsScheduledBefore(s.begin.Add(length)) - r.opsScheduledBefore(s.begin),
-			Failed: s.failed, Latency: s.latency.summarize(),
+			Failed: s.failed, Waiting: s.waiting, Latency: s.latency.summarize(),
 		}
+		res.Unsent = res.Due - min(res.Due, res.Answered+res.Failed+res.Waiting)
 		maxLatency := max(b.baselineLatency, b.minLatency) + time.Duration((1-minInTimeShare)*float64(length))
 		inTime := float64(res.Answered - s.afterEnd.countAbove(maxLatency))
 		decided := res.Due
@@ -225,12 +233,25 @@ func (r *Result) firstMissedStage() int {
 	return slices.IndexFunc(r.Stages, func(s StageResult) bool { return !s.Held })
 }
 
+// stagesVerdict returns the start of a verdict, which the figures of the whole run follow.
 func (r *Result) stagesVerdict() string {
 	if i := r.firstMissedStage(); i >= 0 {
 		s := &r.Stages[i]
-		return fmt.Sprintf("stage %d (%s) not held: %s/s in time", i+1, s.Stage, formatCount(s.PerSecond))
+		return fmt.Sprintf("stage %d (%s) not held: %s/s in time, p99 %s, %s failed%s; whole run:", i+1, s.Stage,
+			formatCount(s.PerSecond), formatMicros(s.Latency.P99), formatCount(float64(s.Failed)), s.missingText())
 	}
-	return wording.Plural(len(r.Stages), "stage") + " held"
+	return wording.Plural(len(r.Stages), "stage") + " held,"
+}
+
+// missingText continues the number of failures with the operations that have neither an answer nor an error.
+func (s *StageResult) missingText() (text string) {
+	if s.Waiting > 0 {
+		text += ", " + formatCount(float64(s.Waiting)) + " waiting"
+	}
+	if s.Unsent > 0 {
+		text += ", " + formatCount(float64(s.Unsent)) + " not sent"
+	}
+	return text
 }
 
 // StageTable returns the stages of the run as a header and rows of text.
@@ -242,7 +263,7 @@ func (r *Result) StageTable() (header []string, rows [][]string) {
 		}
 		rows = append(rows, []string{
 			s.Stage, formatCount(float64(s.Due)), formatCount(s.PerSecond), formatMicros(s.Latency.P50),
-			formatMicros(s.Latency.P99), formatCount(float64(s.Failed)), held,
+			formatMicros(s.Latency.P99), formatCount(float64(s.Failed)) + s.missingText(), held,
 		})
 	}
 	return []string{"stage", "due", "in time/s", "p50", "p99", "failed", "held"}, rows

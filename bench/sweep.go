@@ -99,12 +99,26 @@ func (s Sweep) Run(ctx context.Context) (*SweepResult, error) {
 	r.setKneeAndVerdict()
 	r.Interrupted = ctx.Err() != nil
 	if err != nil && len(r.Steps) > 0 {
-		r.Verdict += "; the sweep was cut short"
+		r.Verdict += cutShortSuffix
 	}
 	if least := s.Thresholds.MinRate; least > 0 {
 		r.Thresholds = []Threshold{{Name: "min_rate", Met: r.Knee >= least, Text: fmt.Sprintf("%.1f/s held, at least %g/s required", r.Knee, least)}}
 	}
 	return r, err
+}
+
+// cutShortSuffix ends the verdict of a sweep that an error or an interruption has ended.
+const cutShortSuffix = "; the sweep was cut short"
+
+// Err returns an error if the sweep ended before it had found the capacity. It also works for a saved result.
+func (r *SweepResult) Err() error {
+	switch {
+	case hasWrongAnswer(r.Notes):
+		return errors.New("a sweep ended at a wrong answer, which its notes describe")
+	case r.Interrupted || len(r.Steps) == 0 || strings.HasSuffix(r.Verdict, cutShortSuffix):
+		return errors.New("a sweep ended before it had found the capacity")
+	}
+	return nil
 }
 
 // Check returns the error with which Run would refuse the settings.
@@ -246,12 +260,15 @@ func (s *Sweep) runStep(ctx context.Context, r *SweepResult, p Pace) (*Result, e
 		return nil, err
 	}
 	r.addEventsAndNotes(res)
+	if r.Settings.Workload != "" { // the seed of the first step replays the sweep
+		res.Settings.Seed = r.Settings.Seed
+	}
 	r.Target, r.Settings, r.Machine, r.Versions = res.Target, res.Settings, res.Machine, res.Versions
 	if err := ctx.Err(); err != nil { // an incomplete step says nothing
 		return nil, fmt.Errorf("the sweep was cut short: %w", err)
 	}
 	// Above a rate that was measured, a step in which everything fails is a result.
-	isWrong := res.Errors[kverr.Name(kverr.Corrupt)] > 0 || res.sawWrongAnswer
+	isWrong := res.Errors[kverr.Name(kverr.Corrupt)] > 0 || hasWrongAnswer(res.Notes)
 	if err := res.Err(); err != nil && (len(r.Steps) == 0 || isWrong) {
 		return nil, err
 	}

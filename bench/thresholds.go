@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kringdb/kring/internal/parse"
 )
 
 // Thresholds are the limits that a run must meet. The zero value has none.
@@ -26,9 +27,8 @@ type FailureLimit struct {
 
 // ParseFailureLimit reads a number, such as "0", or a percentage, such as "0.1%".
 func ParseFailureLimit(text string) (FailureLimit, error) {
-	number, percent := strings.CutSuffix(text, "%")
-	most, err := strconv.ParseFloat(number, 64)
-	if err != nil || !(most >= 0) || math.IsInf(most, 0) || percent && most > 100 || !percent && most != math.Trunc(most) {
+	most, percent, err := parse.FloatOrPercent(text)
+	if err != nil || most < 0 || percent && most > 100 || !percent && most != math.Trunc(most) {
 		return FailureLimit{}, errors.New("write a whole number of operations, such as 0, or a percentage, such as 0.1%")
 	}
 	return FailureLimit{isSet: true, isPercent: percent, maxFailures: most}, nil
@@ -81,9 +81,13 @@ func (t Thresholds) evaluateP99(r *Result) Threshold {
 
 func (t Thresholds) evaluateRate(r *Result) Threshold {
 	reached := fmt.Sprintf("%.1f/s reached", r.Throughput)
-	held := r.Settings.Rate >= t.MinRate && r.Held()
+	scheduled := r.Settings.Rate
+	if r.Interrupted && len(r.Stages) > 0 { // the mean includes stages that have not run
+		scheduled = r.Throughput
+	}
+	held := scheduled >= t.MinRate && r.Held()
 	if held {
-		reached = fmt.Sprintf("%g/s held", math.Round(r.Settings.Rate*1000)/1000) // the mean of stages has many digits
+		reached = fmt.Sprintf("%g/s held", math.Round(scheduled*1000)/1000) // the mean of stages has many digits
 	}
 	text := fmt.Sprintf("%s, at least %g/s required", reached, t.MinRate)
 	return Threshold{Name: "min_rate", Met: held || r.Throughput >= t.MinRate, Text: text}

@@ -13,10 +13,10 @@ func TestTransactionsHaveDifferentKeys(t *testing.T) {
 		c := bench.MixConfig{Workload: workload, Keys: bench.Keys{Prefix: "k", Count: uint64(width)}, Sizes: bench.FixedSize(32)}
 		mix, err := bench.NewMix(c)
 		require.NoError(t, err)
-		source := mix.Source(0)
-		for range 20 {
+		source := mix.Source()
+		for n := range uint64(20) {
 			var op bench.Operation
-			source.Next(&op)
+			source.Next(n, &op)
 			keys := map[string]bool{}
 			for i, key := range op.Keys {
 				keys[string(key)] = true

@@ -90,9 +90,9 @@ func TestValuesCompressOnlyAsAsked(t *testing.T) {
 			mix, err := bench.NewMix(c)
 			require.NoError(t, err)
 			var all []byte
-			for source := mix.Source(0); len(all) < 2<<20; {
+			for source := mix.Source(); len(all) < 2<<20; {
 				var op bench.Operation
-				source.Next(&op)
+				source.Next(uint64(len(all)), &op)
 				require.NoError(t, mix.Check(op.Key, op.Value))
 				all = append(all, op.Value...)
 			}

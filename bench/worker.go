@@ -9,7 +9,7 @@ import (
 
 // runWorker runs one worker, which claims slots until the run is over.
 func (r *Runner) runWorker(ctx context.Context, worker int) {
-	w := &workerState{runner: r, id: worker, source: r.config.Workload.Source(worker), timer: time.NewTimer(time.Hour)}
+	w := &workerState{runner: r, id: worker, source: r.config.Workload.Source(), timer: time.NewTimer(time.Hour)}
 	w.finisher, _ = w.source.(Finisher)
 	defer w.timer.Stop()
 	defer func() { r.statsByWorker[worker] = w.stats }()
@@ -28,7 +28,7 @@ func (r *Runner) runWorker(ctx context.Context, worker int) {
 		if intended.IsZero() {
 			continue
 		}
-		err := w.runNextOp(ctx, intended)
+		err := w.runOp(ctx, n, intended)
 		if err != nil && !r.config.Pace.Open() {
 			w.backOffAfterError(ctx, err)
 		}
@@ -106,10 +106,10 @@ func (w *workerState) backOffAfterError(ctx context.Context, err error) {
 	w.sleep(ctx, min(max(errorPause, e.RetryAfter), maxErrorPause))
 }
 
-// runNextOp carries out the next operation of the source, and records it.
-func (w *workerState) runNextOp(ctx context.Context, intended time.Time) error {
+// runOp carries out operation n of the run, and records it.
+func (w *workerState) runOp(ctx context.Context, n uint64, intended time.Time) error {
 	r := w.runner
-	w.source.Next(&w.op)
+	w.source.Next(n, &w.op)
 	w.connTrace = connTrace{}
 	r.inFlightOps.Add(1)
 	start := time.Now()

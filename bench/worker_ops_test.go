@@ -328,10 +328,10 @@ func TestMixHasOneNameAndItsWeights(t *testing.T) {
 		mix, counts := mixOf(t, text, 100, 16), map[string]float64{}
 		require.Equal(t, "get=60%,put-ttl:1m0s=30%,list:10=10%", mix.Name())
 		require.Equal(t, mix.Name(), mixOf(t, mix.Name(), 100, 16).Name())
-		source := mix.Source(0)
-		for range 10_000 {
+		source := mix.Source()
+		for n := range uint64(10_000) {
 			var op Operation
-			source.Next(&op)
+			source.Next(n, &op)
 			counts[fmt.Sprintf("%v %s", op.Kind, op.Key[:len(op.Key)-keyDigits])]++
 		}
 		require.InDeltaMapValues(t, map[string]float64{"get user": 6000, "put-ttl userttl": 3000, "list user": 1000},

@@ -14,15 +14,16 @@ import (
 // Workload determines the operations of a run.
 type Workload interface {
 	Name() string
-	// Source returns the source of operations for one worker. The same worker and seed give the same operations.
-	Source(worker int) Source
+	// Source returns a source of operations for one worker.
+	Source() Source
 	// Check returns kverr.Corrupt if value is not a value that the workload wrote under key.
 	Check(key, value []byte) error
 }
 
-// Source fills op with the next operation. It is not safe for concurrent use.
+// Source fills op with operation number n of a run. That depends only on n and the seed, because chance decides which
+// worker gets which n. A Source is not safe for concurrent use.
 type Source interface {
-	Next(op *Operation)
+	Next(n uint64, op *Operation)
 }
 
 // Finisher is implemented by a Source that needs the results of its operations. Done gets the error of the last
@@ -147,20 +148,27 @@ func (m *Mix) isValueWithoutChecksum(key, value []byte) bool {
 	return false
 }
 
-// Source implements Workload. Each further run of m gets other operations, so that it does not read what the last one has cached.
-func (m *Mix) Source(worker int) Source {
+// runSeed returns the seed of the present run. Each further run of m has another one, so that it does not read what the
+// last one has cached.
+func (m *Mix) runSeed() uint64 { return m.Seed + (max(m.runsStarted.Load(), 1)-1)<<32 }
+
+// Source implements Workload.
+func (m *Mix) Source() Source {
 	c, err := newKeyChooser(m.Distribution, m.Hot, m.inserts)
 	if err != nil {
 		panic("bench: a Mix that NewMix did not check: " + err.Error())
 	}
-	stream := (max(m.runsStarted.Load(), 1)-1)*maxWorkers + uint64(worker)
-	return &mixSource{mix: m, chooser: c, random: rand.New(rand.NewPCG(m.Seed, stream))}
+	s := &mixSource{mix: m, chooser: c, seed: m.runSeed()}
+	s.random = rand.New(&s.generator)
+	return s
 }
 
 type mixSource struct {
 	mix            *Mix
 	chooser        keyChooser
-	random         *rand.Rand
+	seed           uint64
+	generator      rand.PCG
+	random         *rand.Rand // reads generator
 	key, value     []byte
 	keys, values   [][]byte // buffers of a batch or a transaction
 	numbers        []uint64
@@ -170,7 +178,9 @@ type mixSource struct {
 }
 
 // Next implements Source.
-func (s *mixSource) Next(op *Operation) {
+func (s *mixSource) Next(n uint64, op *Operation) {
+	const spread = 0x9e3779b97f4a7c15 // odd, so that neighbouring operations begin at different and distant states
+	s.generator.Seed(s.seed, n*spread)
 	share := s.chooseShare()
 	set, kind := share.set, share.kind
 	s.insertInFlight = kind == OpInsert

@@ -9,10 +9,10 @@ import (
 func TestAnyShareOfReads(t *testing.T) {
 	for text, want := range map[string]int{"80%": 8000, "0.25": 2500, "0": 0, "100%": 10_000} {
 		m, reads := mixOf(t, "reads:"+text, 10, 16), 0
-		source := m.Source(0)
-		for range 10_000 {
+		source := m.Source()
+		for n := range uint64(10_000) {
 			var op Operation
-			source.Next(&op)
+			source.Next(n, &op)
 			if op.Kind == OpGet {
 				reads++
 			}

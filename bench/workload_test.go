@@ -32,12 +32,12 @@ func TestMixKeepsItsShares(t *testing.T) {
 		"d": {bench.OpGet: 0.95, bench.OpInsert: 0.05}, "f": {bench.OpGet: 0.5, bench.OpReadModifyWrite: 0.5},
 		"get": {bench.OpGet: 1}, "put": {bench.OpPut: 1}, "incr": {bench.OpIncr: 1},
 	} {
-		source := newMix(t, name).Source(0)
+		source := newMix(t, name).Source()
 		counts := shares{}
 		var op bench.Operation
 		const n = 100_000
-		for range n {
-			source.Next(&op)
+		for i := range uint64(n) {
+			source.Next(i, &op)
 			source.(bench.Finisher).Done(nil)
 			counts[op.Kind] += 1. / n
 		}
@@ -47,11 +47,11 @@ func TestMixKeepsItsShares(t *testing.T) {
 
 func TestInsertedKeysAreReadOnceAcknowledged(t *testing.T) {
 	m := newMix(t, "d")
-	first, second := m.Source(0), m.Source(1)
+	first, second := m.Source(), m.Source()
 	insert := func(source bench.Source) string {
-		for {
+		for i := uint64(0); ; i++ {
 			var op bench.Operation
-			source.Next(&op)
+			source.Next(i, &op)
 			if op.Kind == bench.OpInsert {
 				return string(op.Key)
 			}
@@ -59,10 +59,10 @@ func TestInsertedKeysAreReadOnceAcknowledged(t *testing.T) {
 	}
 	reads := func() map[string]bool {
 		seen := map[string]bool{}
-		reader := m.Source(2)
-		for range 10_000 {
+		reader := m.Source()
+		for n := range uint64(10_000) {
 			var op bench.Operation
-			reader.Next(&op)
+			reader.Next(n, &op)
 			if op.Kind == bench.OpGet {
 				seen[string(op.Key)] = true
 			}
@@ -82,28 +82,14 @@ func TestInsertedKeysAreReadOnceAcknowledged(t *testing.T) {
 	assert.True(t, seen[a] && seen[b])
 }
 
-func TestSourceRepeatsBySeedAndWorker(t *testing.T) {
-	take := func(m *bench.Mix, worker int) (all []byte) {
-		source := m.Source(worker)
-		var op bench.Operation
-		for range 100 {
-			source.Next(&op)
-			all = append(append(all, byte(op.Kind)), op.Key...)
-		}
-		return all
-	}
-	assert.Equal(t, take(newMix(t, "a"), 3), take(newMix(t, "a"), 3))
-	assert.NotEqual(t, take(newMix(t, "a"), 3), take(newMix(t, "a"), 4))
-}
-
 func TestMixWritesWhatItAccepts(t *testing.T) {
 	m := newMix(t, "put")
 	seen := map[string]bool{}
 	var op bench.Operation
-	for worker := range 3 {
-		source := m.Source(worker)
-		for range 100 {
-			source.Next(&op)
+	for range 3 {
+		source := m.Source()
+		for n := range uint64(100) {
+			source.Next(n, &op)
 			assert.NoError(t, m.Check(op.Key, op.Value))
 			assert.False(t, seen[string(op.Value)], "every value is unique, for history checkers")
 			seen[string(op.Value)] = true
@@ -128,12 +114,12 @@ func TestMixRefusesNonsense(t *testing.T) {
 }
 
 func TestIncrementsHaveKeysOfTheirOwn(t *testing.T) {
-	source := newMix(t, "incr").Source(0)
+	source := newMix(t, "incr").Source()
 	target := bench.NewMemory()
 	var op bench.Operation
 	sum := int64(0)
-	for range 1000 {
-		source.Next(&op)
+	for n := range uint64(1000) {
+		source.Next(n, &op)
 		require.Equal(t, bench.OpIncr, op.Kind)
 		require.True(t, bytes.HasPrefix(op.Key, []byte(bench.DefaultKeyPrefix+"counter")))
 		_, _, err := target.Increment(t.Context(), op.Key, 1)

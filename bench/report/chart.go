@@ -20,7 +20,7 @@ type point struct {
 // series is one line of a chart.
 type series struct {
 	name       string
-	cssClass   string // CSS class of the colour: c1 to c8, bad or faint
+	cssClass   string // CSS class of the colour: one of colourClass, bad or faint
 	points     []point
 	pointsOnly bool // no line between the points
 	showPoints bool // a line with visible points

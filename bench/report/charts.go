@@ -10,10 +10,11 @@ import (
 	"github.com/kringdb/kring/bench"
 )
 
-// colourClasses are classes in the style of the page. Readers with most kinds of colour blindness can distinguish them.
-var colourClasses = []string{"c1", "c2", "c3", "c4", "c5", "c6", "c7", "c8"}
+// colourCount is the number of colours in the style of the page, which has one for each kind of operation. Readers with
+// most kinds of colour blindness can distinguish the first eight.
+const colourCount = 14
 
-func colourClass(i int) string { return colourClasses[i%len(colourClasses)] }
+func colourClass(i int) string { return fmt.Sprint("c", 1+i%colourCount) }
 
 // minPlottedIntervalSeconds is the length in seconds below which a last Second is not drawn, because its rates mean
 // nothing.

@@ -26,6 +26,8 @@ type Document struct {
 	Facts  []Fact  // shown first
 	Tables []Table // shown before the plots
 	Moves  []Move
+	// Failure says why a scenario has failed. Result.Err covers only its load.
+	Failure error
 }
 
 // Fact is an important figure with a short note.

@@ -31,6 +31,7 @@ func verdictOf(r *bench.Result) *verdictView {
 
 func verdictOfSweep(r *bench.SweepResult) *verdictView {
 	v := &verdictView{Text: r.Verdict, Thresholds: r.Thresholds, Bad: r.Knee == 0 || r.Missed() != nil}
+	v.Bad = v.Bad || r.Err() != nil && !r.Interrupted
 	if r.Interrupted {
 		v.Interrupted = "The sweep was interrupted. These are the results up to then."
 	}

@@ -150,8 +150,16 @@ func (r *scenarioRun) summarizeStep(s *step, until time.Duration, after map[uint
 			t.BytesLeast = uint64(least) * r.loadResult.Bytes / uint64(n)
 		}
 	}
-	for _, second := range result.Seconds {
-		if second.At <= t.At || second.At-second.Length > until.Seconds() {
+	t.addSeconds(result.Seconds, until)
+	return t
+}
+
+// addSeconds adds the seconds that end between the start of the step and that of the next one, so that no failure
+// counts for two steps.
+func (t *Step) addSeconds(seconds []bench.Second, until time.Duration) {
+	const timerDelay = 0.05 // steps begin at whole seconds, just before or after the previous second is closed
+	for _, second := range seconds {
+		if end := second.At - timerDelay; end <= t.At || end > until.Seconds() {
 			continue
 		}
 		if second.Operations > 0 {
@@ -161,7 +169,6 @@ func (r *scenarioRun) summarizeStep(s *step, until time.Duration, after map[uint
 			t.Failed += n
 		}
 	}
-	return t
 }
 
 // countMovedCopies compares the copies before and after. moved is the number of copies on nodes that had no copy of
@@ -187,16 +194,19 @@ func countMovedCopies(before, after map[uint32][]string) (moved, least int) {
 	return moved, least
 }
 
+// firstOf returns the first finding, if a saved report has any.
+func firstOf(findings []string) string { return strings.Join(findings[:min(1, len(findings))], "") }
+
 // Err returns an error if a write was lost, a check found a violation, or an event failed. It also returns an error if
 // no history was checked, if the cluster was not healthy at the end, or if Result has one.
 func (r *Report) Err() error {
 	var wrong []string
 	if r.Lost > 0 {
-		wrong = append(wrong, fmt.Sprintf("%d acknowledged writes are lost, the first: %s", r.Lost, r.LostFindings[0]))
+		wrong = append(wrong, fmt.Sprintf("%d acknowledged writes are lost, the first: %s", r.Lost, firstOf(r.LostFindings)))
 	}
 	for _, v := range r.Verdicts {
 		if v.Violations > 0 {
-			wrong = append(wrong, fmt.Sprintf("%s: %d violations, the first: %s", v.Check, v.Violations, v.Findings[0]))
+			wrong = append(wrong, fmt.Sprintf("%s: %d violations, the first: %s", v.Check, v.Violations, firstOf(v.Findings)))
 		}
 	}
 	if text, bad := r.linearizabilityText(); bad && len(wrong) == 0 {
@@ -298,7 +308,7 @@ func (r *Report) WriteJSON(w io.Writer) error {
 func (r *Report) Page() report.Document {
 	verdict, bad := r.linearizabilityText()
 	d := report.Document{
-		Title: "Scenario " + r.Scenario.Name, Result: r.Result, Moves: r.Moves,
+		Title: "Scenario " + r.Scenario.Name, Result: r.Result, Moves: r.Moves, Failure: r.Err(),
 		Facts: []report.Fact{
 			{Name: "Acknowledged writes lost", Value: fmt.Sprint(r.Lost), Note: fmt.Sprintf("of %d, to %d keys", r.Writes, r.Keys), Bad: r.Lost > 0},
 			{Name: "Sampled keys linearizable", Value: verdict, Bad: bad},

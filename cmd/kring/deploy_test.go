@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/config"
 )
 
@@ -55,5 +56,30 @@ func TestSettingsOfDeployFindTheBackups(t *testing.T) {
 		require.NoError(t, command.ParseFlags([]string{"--config", "../../deploy/kring.yaml"}))
 		require.NoError(t, config.Apply(command, func(string) (string, bool) { return "", false }))
 		require.Equal(t, "/var/lib/kring-backup", command.Flags().Lookup("backup-target").Value.String(), line)
+	}
+}
+
+// TestSectionsReachSubcommands also has the flags that exclude each other outside kring bench.
+func TestSectionsReachSubcommands(t *testing.T) {
+	for _, test := range []struct{ file, line, flag, want string }{
+		{"rebalance: {addr: theirs}", "rebalance pause", "addr", "[theirs]"},
+		{"backup: {keep: 9, prune: {keep: 3}}", "backup prune", "keep", "3"},
+		{"{identity: admin.pem, coordinator: {identity: own.pem}}", "coordinator backup", "identity", "admin.pem"},
+		{"backup: {encrypt-to: key}", "backup --no-encryption", "encrypt-to", "[]"},
+		{"ttl: 1m", "put --expires 2030-01-31T18:00:00Z", "ttl", "0s"},
+		{"yes: true", "recover --dry-run", "yes", "false"},
+		{"dry-run: true", "recover --yes", "", "give one of them"},
+		{"del: {prefix: a}", "del", "", "only the command line can set --prefix"},
+	} {
+		command, args, err := newRoot().Find(strings.Fields(test.line))
+		require.NoError(t, err)
+		require.NoError(t, command.ParseFlags(append(args, "--config", clitest.File(t, "kring.yaml", test.file))))
+		err = config.Apply(command, func(string) (string, bool) { return "", false })
+		if test.flag == "" {
+			require.ErrorContains(t, err, test.want, test.file)
+			continue
+		}
+		require.NoError(t, err, test.file)
+		require.Equal(t, test.want, command.Flags().Lookup(test.flag).Value.String(), test.file)
 	}
 }

@@ -60,6 +60,7 @@ func (f *memberFlags) register(cmd *cobra.Command, gossip string) {
 	flags.BoolVar(&f.insecure, "insecure", false,
 		"allow other machines to connect, without encryption or authentication: you trust the network")
 	flags.StringVar(&f.identity, "identity", "", "identity file of this member, which 'kring certs new' writes; encrypts all its connections")
+	config.NotInherited(flags.Lookup("identity")) // the commands below kring coordinator need admin.pem
 	flags.BoolVar(&f.acceptInsecure, "accept-insecure", false,
 		"with --identity: also accept members that have none yet, while you move a cluster to TLS")
 	f.log.register(cmd, "info")

@@ -13,6 +13,9 @@ var prefixes = []struct{ letter, word, binary string }{
 // Bytes parses a size in bytes. The number may have a suffix K, M, G, T or P, which are powers of 1024, with or without
 // B or iB. Bytes drops fractions of a byte.
 func Bytes(s string) (uint64, error) {
+	if isAmbiguous(s) {
+		return 0, errThousandsSeparator
+	}
 	value, _, rest, ok := cutNumber(strings.TrimPrefix(unquote(s), "+"))
 	if !ok {
 		return 0, errBytes

@@ -28,6 +28,14 @@ var units = map[string]time.Duration{
 // Duration parses a duration such as 250ms, 1h30m, 5 min or 2 days. A number alone is in seconds. If the value is too
 // long for a time.Duration, Duration returns the longest one, which is 292 years.
 func Duration(s string) (time.Duration, error) {
+	if isAmbiguous(s) {
+		return 0, errAmbiguous
+	}
+	return RequestDuration(s)
+}
+
+// RequestDuration is Duration for the parameters of requests. Programs compute them, so 1.125 is a number of seconds.
+func RequestDuration(s string) (time.Duration, error) {
 	text := unquote(s)
 	if d, err := time.ParseDuration(text); err == nil {
 		return d, nil

@@ -2,7 +2,6 @@ package parse
 
 import (
 	"math/big"
-	"strconv"
 	"strings"
 )
 
@@ -33,29 +32,48 @@ func Uint(s string, bits int) (uint64, error) {
 }
 
 func parseInteger(s string) (*big.Int, error) {
+	value, ok := parseNumber(s)
+	switch {
+	case !ok && strings.Contains(s, ","), isAmbiguous(s):
+		return nil, errThousandsSeparator
+	case !ok || !value.IsInt():
+		return nil, errNotInteger
+	}
+	return value.Num(), nil
+}
+
+// parseNumber returns the exact value of a number with a sign. Callers decide whether it is ambiguous.
+func parseNumber(s string) (value *big.Rat, ok bool) {
 	text := unquote(s)
 	if len(text) > maxNumberBytes {
-		return nil, errNotInteger
+		return nil, false
 	}
 	unsigned, negative := cutSign(text)
 	if len(unsigned) > 2 && unsigned[0] == '0' && strings.ContainsRune("xXoObB", rune(unsigned[1])) {
 		n, ok := new(big.Int).SetString(unsigned, 0)
-		return applySign(n, negative), errUnless(ok, errNotInteger)
+		if !ok {
+			return nil, false
+		}
+		value = new(big.Rat).SetInt(n)
+	} else {
+		var rest string
+		if value, _, rest, ok = cutNumber(unsigned); !ok || rest != "" {
+			return nil, false
+		}
 	}
-	value, digits, rest, ok := cutNumber(unsigned)
-	if ok && strings.HasPrefix(rest, ",") || hasThousandsSeparator(digits) {
-		return nil, errThousandsSeparator
+	if negative {
+		value.Neg(value)
 	}
-	if !ok || rest != "" || !value.IsInt() {
-		return nil, errNotInteger
-	}
-	return applySign(new(big.Int).Set(value.Num()), negative), nil
+	return value, true
 }
 
-// hasThousandsSeparator reports whether text is ambiguous: 1.000 means a thousand in some countries and one in others.
-func hasThousandsSeparator(text string) bool {
-	before, after, found := strings.Cut(text, ".")
-	return found && len(after) == 3 && before != "" && strings.Trim(after, "0123456789") == ""
+// isAmbiguous reports whether s is a number such as 1.000, which means a thousand in some countries and one in others.
+// Settings refuse it, unless a unit follows: programs print 1.234s and 9.091%.
+func isAmbiguous(s string) bool {
+	unsigned, _ := cutSign(unquote(s))
+	before, after, _ := strings.Cut(unsigned, ".")
+	return countDigits(before) == len(before) && strings.Trim(before, "0") != "" &&
+		len(after) == 3 && strings.Trim(after, "0123456789") == ""
 }
 
 func cutSign(s string) (rest string, negative bool) {
@@ -65,32 +83,27 @@ func cutSign(s string) (rest string, negative bool) {
 	return strings.TrimPrefix(s, "+"), false
 }
 
-func applySign(n *big.Int, negative bool) *big.Int {
-	if negative && n != nil {
-		n.Neg(n)
-	}
-	return n
-}
-
-func errUnless(ok bool, err error) error {
-	if ok {
-		return nil
-	}
-	return err
-}
-
-// Float parses a number that may have a fraction.
+// Float parses a finite number that may have a fraction.
 func Float(s string) (float64, error) {
-	text := unquote(s)
-	unsigned, _ := cutSign(text)
-	if countDigits(unsigned) > 0 {
-		text = strings.ReplaceAll(text, "_", "")
-	}
-	f, err := strconv.ParseFloat(text, 64)
-	if err != nil {
+	f, isPercent, err := FloatOrPercent(s)
+	if isPercent {
 		return 0, errFloat
 	}
-	return f, nil
+	return f, err
+}
+
+// FloatOrPercent is Float for a number that a percent sign may follow. It returns 5 for 5%.
+func FloatOrPercent(s string) (f float64, isPercent bool, err error) {
+	if isAmbiguous(s) {
+		return 0, false, errAmbiguous
+	}
+	number, isPercent := strings.CutSuffix(unquote(s), "%")
+	value, ok := parseNumber(number)
+	if !ok {
+		return 0, false, errFloat
+	}
+	f, _ = value.Float64() // maxNumberBytes and countExponent keep it finite
+	return f, isPercent, nil
 }
 
 // Bool parses true, yes, on, y, t and 1, and their opposites, in upper and lower case.

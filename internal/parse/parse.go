@@ -14,6 +14,7 @@ var (
 	errTooLarge           = errors.New("the size is too large: write a smaller one, such as 20M")
 	errNotInteger         = errors.New("write a number without a fraction, such as 1000")
 	errThousandsSeparator = errors.New("write a number without separators for thousands, such as 1000")
+	errAmbiguous          = errors.New("the dot may separate thousands: write 1125 or 1.1250 in place of 1.125")
 	errRange              = errors.New("the number is too large or too small here: write a number in range")
 	errFloat              = errors.New("write a number such as 300 or 0.5")
 	errBool               = errors.New("write true or false")

@@ -177,6 +177,28 @@ func TestYAMLWithTabs(t *testing.T) {
 	require.ErrorContains(t, err, "yaml: ")
 }
 
+func TestNumbersShareOneRule(t *testing.T) {
+	for _, text := range []string{"1.000", "12.500", "+1.125", `"1.000"`, "1,000", "1__0", "1_", "nan", "inf", "1e-400"} {
+		_, errInt := Int(text, 64)
+		_, errFloat := Float(text)
+		_, _, errPercent := FloatOrPercent(text)
+		_, errBytes := Bytes(text)
+		_, errRate := Rate(text + "/s")
+		_, errDuration := Duration(text)
+		for i, err := range []error{errInt, errFloat, errPercent, errBytes, errRate, errDuration} {
+			require.Error(t, err, "function %d with %s", i, text)
+		}
+	}
+	for text, want := range map[string]float64{"0.125": 0.125, "1.1250": 1.125, "0x10": 16, "9.091%": 9.091} {
+		f, _, err := FloatOrPercent(text)
+		require.NoError(t, err, text)
+		require.Equal(t, want, f, text)
+	}
+	d, err := RequestDuration("1.125")
+	require.NoError(t, err)
+	require.Equal(t, 1125*time.Millisecond, d)
+}
+
 func FuzzValues(f *testing.F) {
 	for _, s := range []string{"1h30m", "5 min", "2MiB", "1e3", "0x10", "1_000", "-5", "yes", "1.000", "'1'", "\xff", "1d1", "µs"} {
 		f.Add(s)

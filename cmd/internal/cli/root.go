@@ -50,7 +50,7 @@ func Execute(root *cobra.Command, args []string, stdin io.Reader, stdout, stderr
 	code := exit.Code(err)
 	if wantsJSON(cmd, args) {
 		warnings, _ := UnknownVariables(root, os.Environ())
-		printProblem(stderr, err, append(warnings, config.FileWarnings(cmd)...))
+		printProblem(stderr, err, append(warnings, config.Warnings(cmd)...))
 		return code
 	}
 	if err == nil {

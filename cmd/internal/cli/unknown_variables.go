@@ -30,7 +30,7 @@ func warnOfIneffectiveSettings(cmd *cobra.Command, environ []string) {
 		return
 	}
 	warnings, services := UnknownVariables(cmd.Root(), environ)
-	warnings = append(warnings, config.FileWarnings(cmd)...)
+	warnings = append(warnings, config.Warnings(cmd)...)
 	warn := func(text string) { fmt.Fprintf(cmd.ErrOrStderr(), "kring: warning: %s\n", text) }
 	if cmd.Flags().Lookup("cluster-name") != nil { // cmd runs a member
 		format := cmd.Flags().Lookup("log-format").Value.String()

@@ -124,7 +124,7 @@ func TestRefusals(t *testing.T) {
 		"an address with a blank": {"join:\n  - 10.0.0.1: 7102\n", "no blank behind its colon"},
 		"another code page":       {"id: n1\nzone: K\xf6ln\n", "line 2 is not UTF-8"},
 		"a number with a comma":   {"partitions: 1,000\n", "separators for thousands"},
-		"a negative number":       {"partitions: -1\n", "line 1: partitions"},
+		"a negative number":       {"partitions: -1\n", `line 1: invalid argument "-1" for "--partitions"`},
 		"the file names a file":   {"config: other.yaml\n", `"config" is neither`},
 		"not a map at the top":    {"- id\n", "kring.yaml"},
 		"a section with no keys":  {"nodes:\n  id: x\n", `"nodes" is neither`},

@@ -17,14 +17,8 @@ import (
 // maxFileBytes limits the size of the file. A larger file is not a configuration.
 const maxFileBytes = 1 << 20
 
-// fileSetting is one setting from the file.
-type fileSetting struct {
-	name, value string
-	line        int
-}
-
-// loadFile returns the file's settings for cmd. The command's own section takes precedence over the top level.
-func loadFile(path string, cmd *cobra.Command) (values []fileSetting, warnings []string, _ error) {
+// loadFile returns the file's settings for cmd, in the order of their ranks.
+func loadFile(path string, cmd *cobra.Command) (values []setting, warnings []string, _ error) {
 	text, err := parse.File(path, maxFileBytes)
 	if err != nil {
 		return nil, nil, err
@@ -32,11 +26,14 @@ func loadFile(path string, cmd *cobra.Command) (values []fileSetting, warnings [
 	if values, err = parseFile(text, cmd); err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
+	for i := range values {
+		values[i].source = path + ": " + values[i].source
+	}
 	warnings, err = warningsOf(path, text, values)
 	return values, warnings, err
 }
 
-func parseFile(file []byte, cmd *cobra.Command) ([]fileSetting, error) {
+func parseFile(file []byte, cmd *cobra.Command) ([]setting, error) {
 	text, err := parse.YAML(file)
 	if err != nil {
 		return nil, err
@@ -45,34 +42,32 @@ func parseFile(file []byte, cmd *cobra.Command) ([]fileSetting, error) {
 	if err := yaml.Unmarshal(text, &document); err != nil || len(document.Content) == 0 {
 		return nil, err
 	}
-	top, err := keysOf(document.Content[0])
-	if err != nil {
+	all := sections{}
+	if err := all.read(document.Content[0], cmd.Root(), cmd); err != nil {
 		return nil, err
 	}
-	section, rest, err := splitSections(top, cmd)
-	if err != nil {
-		return nil, err
-	}
-	for name := range section { // a null in the section overrides the top level too
-		delete(rest, name)
-	}
-	var values []fileSetting
-	for i, part := range []map[string]yaml.Node{section, rest} {
-		for _, name := range slices.Sorted(maps.Keys(part)) {
-			node := part[name]
-			text, given, err := flagValueText(resolveAlias(&node), cmd.Flags().Lookup(name))
-			if err != nil {
-				return nil, fmt.Errorf("line %d: %s: %w", node.Line, name, err)
-			}
-			if !given {
+	var values []setting
+	seen := map[string]bool{} // a null hides the keys further out too
+	for owner, rank := cmd, rankOwnSection; owner != nil; owner, rank = owner.Parent(), rank+1 {
+		for _, name := range slices.Sorted(maps.Keys(all[owner])) {
+			own, flag := owner.Flags().Lookup(name), cmd.Flags().Lookup(name)
+			if seen[name] || flag == nil || owner != cmd && own != nil && hasAnnotation(own, notInherited) {
 				continue
 			}
-			if i > 0 { // it applies to several commands
-				if text, err = roleDirectory(cmd.Flags().Lookup(name), text); err != nil {
-					return nil, fmt.Errorf("line %d: %s: %w", node.Line, name, err)
-				}
+			seen[name] = true
+			node := all[owner][name]
+			s := setting{name: name, source: fmt.Sprint("line ", node.Line), rank: rank, isShared: !owner.HasParent()}
+			var given bool
+			s.value, given, err = flagValueText(resolveAlias(&node), flag)
+			if err == nil && s.isShared {
+				s.value, err = roleDirectory(flag, s.value)
 			}
-			values = append(values, fileSetting{name, text, node.Line})
+			if err != nil {
+				return nil, fmt.Errorf("%s: %s: %w", s.source, name, err)
+			}
+			if given {
+				values = append(values, s)
+			}
 		}
 	}
 	return values, nil
@@ -156,72 +151,77 @@ func applyMergeKeys(out map[string]yaml.Node, from []*yaml.Node, seen map[*yaml.
 	return nil
 }
 
-// splitSections returns cmd's own section of the file, and the top-level keys for which cmd has a flag. It rejects keys that no
-// command knows, so that a misspelt key does not leave its flag at the default unnoticed.
-func splitSections(top map[string]yaml.Node, cmd *cobra.Command) (section, rest map[string]yaml.Node, err error) {
-	commands, flags := knownNames(cmd.Root())
-	rest = make(map[string]yaml.Node)
-	for _, name := range slices.Sorted(maps.Keys(top)) {
-		node := top[name]
-		target := resolveAlias(&node)
-		switch {
+// sections has the keys of the file by the command whose section they are in. The top level is that of the root.
+type sections map[*cobra.Command]map[string]yaml.Node
+
+// read adds the section of owner, and the sections in it that concern cmd. "bench run" may be one key, or "run" in
+// "bench". read rejects keys that neither owner nor a command below it knows, so that a misspelt key does not leave its
+// flag at the default unnoticed.
+func (s sections) read(mapping *yaml.Node, owner, cmd *cobra.Command) error {
+	keys, err := keysOf(mapping)
+	if err != nil {
+		return err
+	}
+	if s[owner] == nil {
+		s[owner] = make(map[string]yaml.Node)
+	}
+	commands, flags := knownNames(owner)
+	for _, name := range slices.Sorted(maps.Keys(keys)) {
+		node := keys[name]
+		_, twice := s[owner][name]
+		switch target := resolveAlias(&node); {
 		case commands[name] && (target.Kind == yaml.MappingNode || isNull(target)):
-			if name != commandName(cmd) {
-				continue
-			}
-			if section, err = keysOf(target); err != nil {
-				return nil, nil, err
-			}
-			for _, key := range slices.Sorted(maps.Keys(section)) {
-				if !settable(cmd, key) {
-					return nil, nil, fmt.Errorf("line %d: %s has no flag --%s%s", section[key].Line, name, key, DidYouMean(SimilarNames(key, flagNames(cmd))))
+			for c := cmd; c != owner; c = c.Parent() {
+				if commandName(owner, c) != name {
+					continue
+				}
+				if err := s.read(target, c, cmd); err != nil {
+					return err
 				}
 			}
 		case !flags[name]:
-			all := append(slices.Sorted(maps.Keys(flags)), slices.Sorted(maps.Keys(commands))...)
-			return nil, nil, fmt.Errorf("line %d: %q is neither a flag nor a command%s", node.Line, name, DidYouMean(SimilarNames(name, all)))
-		case settable(cmd, name):
-			rest[name] = node
+			return fmt.Errorf("line %d: %w", node.Line, unknownKeyError(name, owner, cmd))
+		case twice:
+			return fmt.Errorf("line %d: %s is given twice", node.Line, name)
+		default:
+			s[owner][name] = node
 		}
 	}
-	return section, rest, nil
+	return nil
 }
 
-func settable(cmd *cobra.Command, flag string) bool {
-	return flag != FileFlag && flag != "help" && cmd.Flags().Lookup(flag) != nil
+func unknownKeyError(name string, owner, cmd *cobra.Command) error {
+	if f := cmd.Flags().Lookup(name); f != nil && hasAnnotation(f, commandLineOnly) {
+		return fmt.Errorf("only the command line can set --%s", name)
+	}
+	commands, flags := knownNames(owner)
+	all := append(slices.Sorted(maps.Keys(flags)), slices.Sorted(maps.Keys(commands))...)
+	hint := DidYouMean(SimilarNames(name, all))
+	if owner.HasParent() {
+		return fmt.Errorf("%s has no flag --%s%s", commandName(owner.Root(), owner), name, hint)
+	}
+	return fmt.Errorf("%q is neither a flag nor a command%s", name, hint)
 }
 
-func flagNames(cmd *cobra.Command) []string {
-	var names []string
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if settable(cmd, f.Name) {
-			names = append(names, f.Name)
-		}
-	})
-	return names
+// commandName returns the path of cmd below one of its parents, such as "node" or "bench run" below the root.
+func commandName(parent, cmd *cobra.Command) string {
+	return strings.TrimSpace(strings.TrimPrefix(cmd.CommandPath(), parent.CommandPath()))
 }
 
-// commandName returns the command's path below the root, such as "node" or "bench run".
-func commandName(cmd *cobra.Command) string {
-	return strings.TrimSpace(strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()))
-}
-
-// knownNames returns the names of all commands, and of all flags that a file may set.
+// knownNames returns the names of all commands below root, and of all flags that a file may set for them or for root.
 func knownNames(root *cobra.Command) (commands, flags map[string]bool) {
 	commands, flags = make(map[string]bool), make(map[string]bool)
 	add := func(f *pflag.Flag) {
-		if f.Name != FileFlag && f.Name != "help" {
+		if f.Name != FileFlag && f.Name != "help" && !hasAnnotation(f, commandLineOnly) {
 			flags[f.Name] = true
 		}
 	}
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
-		if name := commandName(c); name != "" {
-			commands[name] = true
-		}
 		c.Flags().VisitAll(add)
 		c.PersistentFlags().VisitAll(add)
 		for _, sub := range c.Commands() {
+			commands[commandName(root, sub)] = true
 			walk(sub)
 		}
 	}

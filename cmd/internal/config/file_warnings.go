@@ -15,21 +15,21 @@ import (
 
 var variableReference = regexp.MustCompile(`\$\{[A-Za-z_]\w*(:?[-=?][^}]*)?}`)
 
-// FileWarnings returns what cmd accepts in its file, although it does not do what the author probably meant. Apply
+// Warnings returns what cmd accepts in its settings, although it does not do what the author probably meant. Apply
 // must have run.
-func FileWarnings(cmd *cobra.Command) []string {
+func Warnings(cmd *cobra.Command) []string {
 	flag := cmd.Flags().Lookup(FileFlag)
 	if flag == nil {
 		return nil
 	}
-	return flag.Annotations[fileWarningsAnnotation]
+	return flag.Annotations[warningsAnnotation]
 }
 
-// fileWarningsAnnotation keeps the warnings of Apply at FileFlag. The file may be a pipe, so it is read only once.
-const fileWarningsAnnotation = "kring-file-warnings"
+// warningsAnnotation keeps the warnings of Apply at FileFlag. The file may be a pipe, so it is read only once.
+const warningsAnnotation = "kring-warnings"
 
 // warningsOf returns the warnings about a valid file and the settings that it gives to a command.
-func warningsOf(path string, file []byte, values []fileSetting) (warnings []string, _ error) {
+func warningsOf(path string, file []byte, values []setting) (warnings []string, _ error) {
 	text, err := parse.YAML(file)
 	if err != nil {
 		return nil, err
@@ -37,9 +37,9 @@ func warningsOf(path string, file []byte, values []fileSetting) (warnings []stri
 	for _, v := range values {
 		if reference := variableReference.FindString(v.value); reference != "" {
 			warnings = append(warnings, fmt.Sprintf(
-				"%s: line %d: %s: %s is used as it is, because the file does not expand variables: write the value, "+
+				"%s: %s: %s is used as it is, because the file does not expand variables: write the value, "+
 					"or set %s",
-				path, v.line, v.name, reference, EnvVarName(v.name)))
+				v.source, v.name, reference, EnvVarName(v.name)))
 		}
 	}
 	if place := secondDocument(text); place != "" {

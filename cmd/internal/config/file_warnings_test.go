@@ -29,9 +29,9 @@ func TestFileWarnings(t *testing.T) {
 		cmd.Flags().String("zone", "", "")
 		require.NoError(t, Apply(cmd, func(string) (string, bool) { return "", false }), file)
 		if want == "" {
-			require.Empty(t, FileWarnings(cmd), file)
+			require.Empty(t, Warnings(cmd), file)
 			continue
 		}
-		require.Regexp(t, "^.*kring.yaml: .*"+want+".*$", strings.Join(FileWarnings(cmd), "\n"), file)
+		require.Regexp(t, "^.*kring.yaml: .*"+want+".*$", strings.Join(Warnings(cmd), "\n"), file)
 	}
 }

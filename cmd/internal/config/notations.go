@@ -76,12 +76,14 @@ var normalizers = map[string]func(string) (string, error){
 // percentNormalizer returns a reader that also accepts a percentage. A fraction counts in ones, and a whole number in percent.
 func percentNormalizer(kind string) func(string) (string, error) {
 	return func(s string) (string, error) {
-		number, percent := strings.CutSuffix(strings.TrimSpace(s), "%")
-		if !percent || kind != "float64" {
-			return normalizers[kind](strings.TrimSpace(number))
+		if kind != "float64" {
+			return normalizers[kind](strings.TrimSuffix(strings.TrimSpace(s), "%"))
 		}
-		f, err := parse.Float(strings.TrimSpace(number))
-		return strconv.FormatFloat(f/100, 'g', -1, 64), err
+		f, isPercent, err := parse.FloatOrPercent(s)
+		if isPercent {
+			f /= 100
+		}
+		return strconv.FormatFloat(f, 'g', -1, 64), err
 	}
 }
 
@@ -174,10 +176,15 @@ func MarkPercentFlags(flags *pflag.FlagSet, names ...string) { annotate(flags, s
 
 func annotate(flags *pflag.FlagSet, what string, names []string) {
 	for _, name := range names {
-		if err := flags.SetAnnotation(name, what, nil); err != nil {
-			panic(err) // there is no such flag
-		}
+		addAnnotation(flags.Lookup(name), what)
 	}
+}
+
+func addAnnotation(f *pflag.Flag, what string, values ...string) {
+	if f.Annotations == nil {
+		f.Annotations = make(map[string][]string)
+	}
+	f.Annotations[what] = append(f.Annotations[what], values...)
 }
 
 func hasAnnotation(f *pflag.Flag, what string) bool {

@@ -30,6 +30,9 @@ func newAuditWrite() *cobra.Command {
 		Example: "  kring bench audit write --keys 100000 --acks acks.txt",
 		Args:    cli.RangeArgs(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := requireAboveZero(cmd, "workers", "attempts"); err != nil {
+				return err
+			}
 			target.maxInFlight = workers
 			return target.withTarget(cmd, func(ctx context.Context, t bench.Target) (err error) {
 				keys := bench.KeyRange{Prefix: settings.Prefix, Count: settings.Count}
@@ -79,6 +82,9 @@ func newAuditVerify() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			acks, err := bench.ReadAcks(file)
 			if err != nil {
+				return err
+			}
+			if err := requireAboveZero(cmd, "workers", "attempts"); err != nil {
 				return err
 			}
 			target.maxInFlight = workers

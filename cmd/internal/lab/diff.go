@@ -16,7 +16,7 @@ import (
 )
 
 const diffHelp = `Compare runs or sweeps before and after a change, and exit with 1 on a regression. Both sides
-must have used the same settings.
+must have used the same settings, and none may have ended in an error.
 
 For each figure, the command prints the ratio of the geometric means and its confidence interval (Student's t, on the
 logarithms). A figure has regressed if it is worse by more than --bound and its interval excludes 1. The intervals have
@@ -30,8 +30,7 @@ outage.
 The intervals come from repeated runs. 'kring bench run --repeat 5 --json a.json' saves five runs in one file, and each
 side may list several files, separated by commas. Alternate between the two sides on an otherwise idle machine. With a
 single run on each side, the command uses the variation from second to second instead. For runs shorter than three
-seconds, the ratio alone decides. "needs repeats" marks a ratio that is too far from 1 to call it no change, but may be
-chance.
+seconds, the ratio alone decides. "not known" marks a figure whose interval allows both no change and a large one.
 
 For results of --sweep, the command compares the capacity. Its interval also covers the gap between the last rate that a
 sweep held and the first that it missed.`
@@ -63,7 +62,7 @@ func newDiff() *cobra.Command {
 	}
 	cmd.Flags().Float64Var(&bound, "bound", 0.05, "fraction by which a figure may get worse")
 	config.MarkPercentFlags(cmd.Flags(), "bound")
-	cli.OutputFlag(cmd, &format)
+	cli.CheckedOutputFlag(cmd, &format)
 	return cmd
 }
 
@@ -154,9 +153,12 @@ func readResults(paths string) (runs []*bench.Result, sweeps []*bench.SweepResul
 			return nil, nil, err
 		}
 		for _, page := range pages {
-			if page.Sweep != nil {
+			switch {
+			case page.Failure != nil:
+				return nil, nil, exit.Usagef("%s: the scenario ended in an error: %w", path, page.Failure)
+			case page.Sweep != nil:
 				sweeps = append(sweeps, page.Sweep)
-			} else {
+			default:
 				runs = append(runs, page.Result)
 			}
 		}

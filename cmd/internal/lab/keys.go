@@ -185,10 +185,13 @@ func (f *targetFlags) cleanCommand(keys bench.KeyRange) string {
 	if keys.Empty {
 		words = append(words, "--empty")
 	}
+	where, addresses := "--addr", f.addresses
+	if f.kind == targetClient {
+		where, addresses = "--coordinators", f.coordinators
+	}
 	for _, flag := range []struct{ name, value, unset string }{
 		{"--key-prefix", prefix, bench.DefaultKeyPrefix}, {"--target", f.kind, targetREST},
-		{"--addr", strings.Join(redact.Addresses(f.addresses), ","), cli.DefaultAddr},
-		{"--coordinators", strings.Join(redact.Addresses(f.coordinators), ","), ""},
+		{where, strings.Join(redact.Addresses(addresses), ","), cli.DefaultAddr},
 		{"--ca", f.caFile, ""}, {"--token-file", f.tokenFile, ""},
 	} {
 		if flag.value != flag.unset {

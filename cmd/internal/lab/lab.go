@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/scenarios"
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
@@ -108,6 +109,21 @@ func (f *targetFlags) register(cmd *cobra.Command) {
 	cmd.Flags().IntVar(&f.connections, "connections", 0, "rest, redis: maximum connections per gateway (default: one per operation in flight)")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "timeout of each request")
 	cli.SecretFlags(cmd, &f.caFile, &f.tokenFile)
+	config.Require(cmd.Flags(), []string{"target rest", "target redis"}, "addr", "connections")
+	config.Require(cmd.Flags(), []string{"target client", "target redis"}, "coordinators")
+	config.Require(cmd.Flags(), []string{"target client"}, "zone")
+}
+
+// requireAboveZero refuses a setting of 0 or less for these flags. The harness would take it for its default, or for no
+// limit.
+func requireAboveZero(cmd *cobra.Command, names ...string) error {
+	for _, name := range names {
+		f := cmd.Flags().Lookup(name)
+		if value := f.Value.String(); f.Changed && (value == "0" || value == "0s" || strings.HasPrefix(value, "-")) {
+			return exit.Usagef("--%s %s: write a value above 0, or leave it out", name, value)
+		}
+	}
+	return nil
 }
 
 func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
@@ -126,19 +142,19 @@ func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
 			return nil, exit.With(exit.Usage, err)
 		}
 		connections := cmp.Or(f.connections, min(max(f.maxInFlight, defaultCallers), maxCallers))
-		config := bench.RESTConfig{Connections: connections, Timeout: f.timeout, TLS: secure, Token: options.Token}
+		c := bench.RESTConfig{Connections: connections, Timeout: f.timeout, TLS: secure, Token: options.Token}
 		if system.Simulated() == nil {
-			config.LookupHost = net.DefaultResolver.LookupHost
+			c.LookupHost = net.DefaultResolver.LookupHost
 		}
 		if f.kind == targetRedis {
-			config.Addresses = f.redisURLs()
-			t, err := bench.NewRedis(config)
+			c.Addresses = f.redisURLs()
+			t, err := bench.NewRedis(c)
 			return t, exit.With(exit.Usage, err)
 		}
-		if config.Addresses, err = rest.URLs(f.addresses); err != nil {
+		if c.Addresses, err = rest.URLs(f.addresses); err != nil {
 			return nil, exit.With(exit.Usage, err)
 		}
-		t, err := bench.NewREST(config)
+		t, err := bench.NewREST(c)
 		return t, exit.With(exit.Usage, err)
 	case targetClient:
 		if len(f.coordinators) == 0 {

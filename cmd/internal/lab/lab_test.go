@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/cli/clitest"
-	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/virtual"
@@ -24,16 +24,7 @@ import (
 
 // kring runs a command as the binary does.
 func kring(args ...string) (code int, stdout, stderr string) {
-	var out, errs strings.Builder
-	root := &cobra.Command{Use: "kring", SilenceUsage: true}
-	root.AddCommand(NewCommand())
-	config.AcceptNotations(root)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return exit.With(exit.Usage, err) })
-	root.SetArgs(args)
-	root.SetOut(&out)
-	root.SetErr(&errs)
-	code = exit.Code(root.Execute())
-	return code, out.String(), errs.String()
+	return clitest.Program(func() *cobra.Command { return cli.NewRoot(NewCommand()) }).Output(args...)
 }
 
 var lastVersion atomic.Uint64
@@ -61,7 +52,7 @@ func TestBenchRunWritesItsFiles(t *testing.T) {
 		}
 		code, out, errs := kring(args...)
 		require.Equal(t, exit.OK, code, errs)
-		assert.Contains(t, out, "put latency")
+		assert.Contains(t, out, "\nput ")
 		for name, want := range map[string]string{"r.json": `"user_bytes_written"`, "r.csv": "p99_us", "r.hlog": "Tag=put,"} {
 			text, err := os.ReadFile(file(name))
 			require.NoError(t, err)
@@ -210,8 +201,8 @@ func TestContradictoryFlagsAreErrors(t *testing.T) {
 		"run --rate 1 --rate 2":                     "--rate is given 2 times",
 		"load --keys 1 --keys 2":                    "--keys is given 2 times",
 		"audit verify --acks a --acks b":            "--acks is given 2 times",
-		"run --stages 1s:5 --duration 1s":           "leave out --duration",
-		"run --stages 1s:5 --sweep":                 "leave out --sweep",
+		"run --stages 1s:5 --duration 1s":           "--stages and --duration",
+		"run --stages 1s:5 --sweep":                 "--stages and --sweep",
 		"run --compressible 2":                      "--compressible",
 		"run --target redis --workload get=1,cas=1": "does not have the operation cas",
 		"run --addr a --addr b --repeat 0":          "--repeat 0", // lists may be repeated

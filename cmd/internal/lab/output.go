@@ -78,6 +78,9 @@ func (o *benchOutput) openFiles(f *runOutputFlags) error {
 
 // attach sends the figures of each second of a run to o.
 func (o *benchOutput) attach(c *bench.Config) {
+	if o.liveDisplay != nil {
+		o.liveDisplay.Reset()
+	}
 	c.Histograms = o.histograms
 	c.OnSecond = func(s bench.Second) {
 		if o.csv != nil {

@@ -3,7 +3,6 @@ package lab
 import (
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,6 +10,7 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/internal/redact"
 )
 
@@ -34,7 +34,7 @@ func (f *processFlags) newProcessLister(t *targetFlags) (func() map[string]bench
 	address := t.addresses
 	for _, word := range f.specs {
 		name, where, ok := strings.Cut(word, "=")
-		pid, err := strconv.Atoi(where)
+		pid, err := parse.Int(where, 32)
 		switch {
 		case word == processesNone && len(f.specs) == 1:
 			return nil, nil
@@ -43,7 +43,7 @@ func (f *processFlags) newProcessLister(t *targetFlags) (func() map[string]bench
 		case ok && name != "" && strings.HasPrefix(where, "http://"):
 			fixed[name] = bench.ProcessRef{Metrics: where}
 		case ok && name != "" && err == nil && pid > 0:
-			fixed[name] = bench.ProcessRef{Pid: pid}
+			fixed[name] = bench.ProcessRef{Pid: int(pid)}
 		default:
 			return nil, exit.Usagef("--process %q: write NAME=PID, NAME=http://HOST:PORT/metrics, dev, or none alone",
 				redact.InvalidAddress(word))

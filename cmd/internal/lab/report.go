@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -56,11 +57,21 @@ func newReport() *cobra.Command {
 }
 
 func pageOfRun(r *bench.Result) report.Document {
-	return report.Document{Title: fmt.Sprintf("Workload %s on %s", r.Settings.Workload, r.Target.Name), Result: r}
+	title := fmt.Sprintf("Workload %s on %s", workloadTitle(r.Settings), r.Target.Name)
+	return report.Document{Title: title, Result: r}
 }
 
 func pageOfSweep(r *bench.SweepResult) report.Document {
-	return report.Document{Title: fmt.Sprintf("How much of workload %s does %s hold?", r.Settings.Workload, r.Target.Name), Sweep: r}
+	title := fmt.Sprintf("How much of workload %s does %s hold?", workloadTitle(r.Settings), r.Target.Name)
+	return report.Document{Title: title, Sweep: r}
+}
+
+// workloadTitle abbreviates a mix, which the subtitle has in full.
+func workloadTitle(s bench.Settings) string {
+	if n := strings.Count(s.Workload, ","); n > 0 {
+		return fmt.Sprintf("with %d operations", n+1)
+	}
+	return s.Workload
 }
 
 // readPages returns a page for each result in a file.

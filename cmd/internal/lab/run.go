@@ -21,7 +21,7 @@ and ends with a summary and a verdict. For each join, removal, restart and failu
 summary has its duration, and the rate, the latency and the failures before, during and after it.
 
 --rate runs an open loop: operations start on a schedule, and latency counts from the scheduled start, so stalls show in
-full. The service time, counted from the actual start, is printed too. --closed runs a closed loop: each worker starts
+full. The service time counts from the actual start. --closed runs a closed loop: each worker starts
 an operation when its previous one ends. This finds the peak throughput, but its p99 hides stalls.
 
 --stages 30s:0-1000,2m:1000,10s:5000 runs an open loop with a ramp, a plateau and a peak, and reports each stage.
@@ -151,6 +151,14 @@ func newRun() *cobra.Command {
 	f.thresholds.register(cmd)
 	f.outputs.register(cmd)
 	f.processes.register(cmd)
+	config.Exclude(flags, "rate", "stages", "closed")
+	config.Exclude(flags, "sweep", "stages", "closed")
+	config.Replace(flags, "stages", "duration") // --duration has no rate, so it cannot replace the stages
+	config.Exclude(flags, "reads", "workload")
+	config.Exclude(flags, "load", "no-load")
+	config.Exclude(flags, "lines", "quiet")
+	config.Require(flags, []string{"rate", "stages", "sweep"}, "outstanding", "max-lag")
+	config.Require(flags, []string{"distribution hotspot"}, "hot-keys", "hot-operations")
 	return cmd
 }
 
@@ -183,48 +191,31 @@ func (f *runFlags) newWorkload() (*bench.Mix, error) {
 
 // parseStages returns the stages, if any, and sets the rate to their mean.
 func (f *runFlags) parseStages(cmd *cobra.Command) (bench.Stages, error) {
-	if f.stages == "" {
+	if !cmd.Flags().Changed("stages") {
 		return nil, nil
-	}
-	for _, other := range []string{"rate", "duration", "closed", "sweep"} {
-		switch flags := cmd.Flags(); {
-		case config.Overrides(flags, other, "stages"):
-			return nil, nil
-		case flags.Changed(other) && !config.Overrides(flags, "stages", other):
-			return nil, exit.Usagef("--stages sets the rates and the duration: leave out --%s", other)
-		}
 	}
 	stages, err := bench.ParseStages(f.stages)
 	if err != nil {
 		return nil, exit.Usagef("--stages: %w", err)
 	}
-	f.pace.Rate, f.closedLoopWorkers, f.sweep.enabled = stages.MeanRate(), 0, false
+	f.pace.Rate = stages.MeanRate()
 	return stages, nil
 }
 
-// check returns an error for flags that contradict each other.
+// check returns an error for values that a run cannot use.
 func (f *runFlags) check(cmd *cobra.Command) error {
-	switch {
-	case f.readShare != "" && cmd.Flags().Changed("workload"):
-		return exit.Usagef("--reads and --workload: give one of them")
-	case f.pace.Rate > 0 && f.closedLoopWorkers > 0:
-		return exit.Usagef("--rate and --closed: give one of them, an open loop or a closed one")
-	case f.repeat < 1 || f.repeat > 1 && f.outputs.html+f.outputs.csv+f.outputs.histograms != "":
+	if f.repeat < 1 || f.repeat > 1 && f.outputs.html+f.outputs.csv+f.outputs.histograms != "" {
 		return exit.Usagef("--repeat %d: write 1 or more, and of repeats only --json", f.repeat)
-	case f.sweep.enabled && f.closedLoopWorkers > 0:
-		return exit.Usagef("--sweep and --closed: a sweep is of open loops")
-	case f.load && f.noLoad:
-		return exit.Usagef("--load and --no-load: give one of them")
 	}
-	return nil
+	return requireAboveZero(cmd, "rate", "closed", "outstanding", "max-lag", "hot-keys", "sweep-growth")
 }
 
 func (f *runFlags) run(cmd *cobra.Command) (err error) {
-	stages, err := f.parseStages(cmd)
-	if err != nil {
+	if err := f.check(cmd); err != nil {
 		return err
 	}
-	if err := f.check(cmd); err != nil {
+	stages, err := f.parseStages(cmd)
+	if err != nil {
 		return err
 	}
 	thresholds, err := f.thresholds.parse(f.pace.Rate, f.sweep.enabled)

@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/bench/scenarios"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/service"
 )
@@ -78,6 +79,11 @@ func newScenario() *cobra.Command {
 	flags.Uint64Var(&f.seed, "seed", 0, "random seed; overrides the file")
 	flags.BoolVar(&f.quiet, "quiet", false, "print the summary only")
 	f.outputs.register(cmd)
+	config.Exclude(flags, "lines", "quiet")
+	config.Exclude(flags, "list", "print")
+	for _, name := range []string{"list", "print"} { // they run nothing
+		config.Replace(flags, name, "rate", "seed", "json", "html", "csv", "hlog")
+	}
 	return cmd
 }
 
@@ -105,10 +111,13 @@ func (f *scenarioFlags) run(cmd *cobra.Command, name string) (err error) {
 		_, err = cmd.OutOrStdout().Write(text)
 		return err
 	}
+	if err := requireAboveZero(cmd, "rate"); err != nil {
+		return err
+	}
 	if f.rate > 0 {
 		s.Load.Rate = f.rate
 	}
-	if f.seed > 0 {
+	if cmd.Flags().Changed("seed") {
 		s.Load.Seed = f.seed
 	}
 	out, err := f.outputs.open(cmd, f.quiet)

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -29,15 +30,16 @@ func (f *sweepFlags) register(cmd *cobra.Command) {
 	flags.Float64Var(&f.maxOverloadFactor, "sweep-beyond", 0, "sweep: continue into overload, up to this multiple of the knee")
 	flags.IntVar(&f.bisections, "sweep-refine", 3, "sweep: number of bisection steps around the knee")
 	flags.DurationVar(&f.maxP99, "p99-limit", 0, "sweep: highest acceptable p99 (default: ten times the p99 at the first rate)")
+	config.Require(flags, []string{"sweep"}, "sweep-growth", "sweep-beyond", "sweep-refine", "p99-limit")
 }
 
 // check returns an error for a sweep that cannot run, before any key is loaded.
 func (f *sweepFlags) check(c bench.Config) error {
-	if !f.enabled && f.maxOverloadFactor != 0 {
-		return exit.Usagef("--sweep-beyond continues a sweep: add --sweep")
-	}
 	if !f.enabled {
 		return nil
+	}
+	if f.bisections < 0 {
+		return exit.Usagef("--sweep-refine %d: write 0 or more", f.bisections)
 	}
 	return exit.With(exit.Usage, bench.Sweep{Config: c, Growth: f.growthFactor, Limit: f.maxP99, Beyond: f.maxOverloadFactor}.Check())
 }

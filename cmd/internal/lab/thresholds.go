@@ -1,8 +1,6 @@
 package lab
 
 import (
-	"math"
-
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/bench"
@@ -26,7 +24,7 @@ func (f *thresholdFlags) register(cmd *cobra.Command) {
 func (f *thresholdFlags) parse(rate float64, sweep bool) (bench.Thresholds, error) {
 	t := f.limits
 	switch {
-	case t.MaxP99 < 0 || !(t.MinRate >= 0) || math.IsInf(t.MinRate, 0):
+	case t.MaxP99 < 0 || t.MinRate < 0:
 		return t, exit.Usagef("--max-p99 and --min-rate must be 0 or more")
 	case sweep && (t.MaxP99 > 0 || f.maxFailed != ""):
 		return t, exit.Usagef("a sweep overloads the cluster on purpose, so its only threshold is --min-rate: limit its p99 with --p99-limit")

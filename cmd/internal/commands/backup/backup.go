@@ -81,6 +81,7 @@ func newKeysBackup() *cobra.Command {
 	flags.BoolVar(&f.takeOptions.AllowUnencrypted, "no-encryption", false, "do not encrypt, although the last backup in TARGET is encrypted")
 	flags.BoolVar(&f.takeOptions.TakeOver, "take-over", false, "continue the backups of another cluster, which this one replaces")
 	flags.BoolVar(&f.newTarget, "new-target", false, "begin again in a TARGET whose backups have disappeared")
+	config.Exclude(flags, "encrypt-to", "no-encryption")
 	cmd.AddCommand(newBackupList(), newBackupVerify(), newBackupChanges(), newBackupPrune(), newBackupDelete(), newBackupRelease(), newBackupKeygen())
 	return cmd
 }
@@ -91,8 +92,6 @@ func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
 		return f.abandon(cmd, args)
 	case f.interval < 0:
 		return exit.Usagef("--every must not be negative")
-	case f.takeOptions.AllowUnencrypted && len(f.publicKeys.items) > 0:
-		return exit.Usagef("--encrypt-to and --no-encryption: give one of them")
 	case len(args) > 0 && looksLikeCommand(args[0], f.target.location != ""):
 		return exit.Usagef("%q is no command: there are 'kring backup list', verify, changes, prune, delete, release and keygen, and "+
 			"'kring restore'; for a directory, write ./%[1]s", args[0])

@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/service"
@@ -53,14 +54,15 @@ func newBackupChanges() *cobra.Command {
 	flags.BoolVar(&f.deletes, "deletes", false, "show only deletes and expiries")
 	flags.BoolVar(&f.eachKey, "each-key", false, "print a row for each key, instead of one for each moment")
 	flags.DurationVar(&f.timeout, "timeout", cli.WaitTimeout, "how long to wait for one file")
+	config.Exclude(flags, "key", "prefix")
 	return cmd
 }
 
 // parseOptions returns the options that the flags give. All its errors are usage errors.
 func (f *backupChangesFlags) parseOptions(cmd *cobra.Command) (o readback.ChangesOptions, err error) {
 	o.Prefix, o.ExactKey, o.OnlyDeletes = []byte(f.prefix+f.key), cmd.Flags().Changed("key"), f.deletes
-	if o.ExactKey && (f.key == "" || f.prefix != "") {
-		return o, exit.Usagef("give either --key with a key, or --prefix")
+	if o.ExactKey && f.key == "" {
+		return o, exit.Usagef("--key is empty: give a key, or omit --key")
 	}
 	now := time.Now()
 	if o.Since, err = parseMoment(f.since, now); err != nil {

@@ -137,6 +137,9 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 // parseOptions returns the options that the flags give. All its errors are usage errors.
 func (f *keysRestoreFlags) parseOptions(cmd *cobra.Command) (o readback.RestoreOptions, err error) {
 	o, given := f.options, cmd.Flags().Changed
+	if o.Merge && config.Overrides(cmd.Flags(), "merge", "overwrite") {
+		o.Overwrite = false
+	}
 	o.Prefix, o.ToPrefix, o.Merge, o.Timeout = []byte(f.prefix), []byte(f.prefix), o.Merge || o.Overwrite, f.client.Timeout
 	if given("to-prefix") {
 		o.ToPrefix = []byte(f.toPrefix)

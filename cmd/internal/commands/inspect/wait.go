@@ -75,6 +75,7 @@ func newWait() *cobra.Command {
 	flags.RegisterWithTimeout(cmd, cli.WaitTimeout)
 	cmd.Flags().BoolVar(&healthy, "healthy", false, "wait until all copies are in sync and all of --addr are ready")
 	cmd.Flags().DurationVar(&healthyDuration, "for", defaultHealthyDuration, "with --healthy: for how long that must hold")
+	config.Require(cmd.Flags(), []string{"healthy"}, "for")
 	cmd.Flags().BoolVar(&quiet, "quiet", false, "do not print what is missing")
 	cmd.Flags().UintVar(&nodes, "nodes", 0, "also wait until at least so many nodes are up")
 	cmd.Flags().UintVar(&gateways, "gateways", 0, "also wait until at least so many gateways are up")

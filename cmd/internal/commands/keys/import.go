@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/records"
@@ -88,9 +89,6 @@ func newImport() *cobra.Command {
 			if err == nil {
 				f.Columns, err = records.ColumnNames(f.columns)
 			}
-			if err == nil && f.dryRun && f.compare {
-				err = errors.New("give --dry-run or --compare, not both")
-			}
 			if err != nil {
 				return exit.With(exit.Usage, err)
 			}
@@ -102,8 +100,13 @@ func newImport() *cobra.Command {
 			if len(f.match) > 0 {
 				return exit.With(exit.Usage, errors.New("--match applies only to Redis: for a file, export only the keys that you want"))
 			}
-			if f.rate > 0 { // no error, because KRING_RATE may be set for another command
-				f.Notice("--rate applies only to Redis: this import has no limit")
+			for _, name := range []string{"rate", "source-ca", "source-cert", "source-key"} {
+				switch flag := cmd.Flags().Lookup(name); {
+				case config.IsShared(flag):
+					f.Notice("--" + name + " applies only to Redis, and has no effect on this import")
+				case flag.Changed:
+					return exit.Usagef("--%s applies only to Redis: leave it out", name)
+				}
 			}
 			return f.WithClient(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, args[0]) })
 		},
@@ -124,6 +127,8 @@ func newImport() *cobra.Command {
 	flags.UintVar(&f.HeaderLine, "header", 0, "CSV: line of the header; 0: find it")
 	flags.StringVar(&f.Separator, "separator", "", "CSV: comma, semicolon, tab, pipe or another character; empty: find it")
 	flags.StringVar(&f.Quotes, "quotes", records.QuotesAuto, "CSV: auto, or whether quotation marks enclose cells or are text")
+	config.Exclude(flags, "dry-run", "compare")
+	config.Exclude(flags, "value", "whole-row")
 	return cmd
 }
 

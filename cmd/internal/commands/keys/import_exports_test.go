@@ -61,11 +61,14 @@ func TestEmptyFileProvesNothing(t *testing.T) {
 	}
 }
 
-func TestImportSaysThatAFileHasNoRate(t *testing.T) {
+func TestImportOfAFileHasNoRate(t *testing.T) {
 	s := &fakeStore{cluster: "c1"}
-	code, _, errs := kring("import", clitest.File(t, "etcd.json", etcdExport(2, leasedKey)), "--addr", s.start(t), "--rate", "10")
-	require.Equal(t, exit.OK, code, errs)
-	require.Contains(t, errs, "this import has no limit")
+	args := []string{"import", clitest.File(t, "etcd.json", etcdExport(2, leasedKey)), "--addr", s.start(t)}
+	code, _, errs := kring(append(args, "--rate", "10")...)
+	require.Equal(t, exit.Usage, code, errs)
+	code, _, errs = kring(append(args, "--config", clitest.File(t, "kring.yaml", "rate: 10\n"))...)
+	require.Equal(t, exit.OK, code, "the top level is meant for all commands: %s", errs)
+	require.Contains(t, errs, "--rate applies only to Redis")
 }
 
 func TestImportOfAnExportIsRepeated(t *testing.T) {

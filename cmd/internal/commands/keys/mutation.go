@@ -99,6 +99,7 @@ func (f *mutationFlags) register(cmd *cobra.Command, ifVersion string) {
 func (f *mutationFlags) registerExpires(cmd *cobra.Command, subject string) {
 	cmd.Flags().StringVar(&f.expires, "expires", "", subject+" expires at this time, such as 2030-01-31T18:00:00Z")
 	config.CommandLineOnly(cmd.Flags().Lookup("expires"))
+	config.Replace(cmd.Flags(), "expires", "ttl")
 }
 
 func (f *mutationFlags) registerReturnValue(cmd *cobra.Command) {
@@ -117,8 +118,6 @@ func (f *mutationFlags) mutation(cmd *cobra.Command) (m rest.Mutation, err error
 		m.IfVersion = &f.ifVersion
 	}
 	switch {
-	case cmd.Flags().Changed("expires") && cmd.Flags().Changed("ttl"):
-		return m, errTwoExpiries
 	case f.returnValue && m.IfVersion != nil:
 		return m, exit.Usagef("--return-value and --if-version: give one of them")
 	case cmd.Flags().Changed("idempotency-key") && f.idempotencyKey == "":

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
-	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -52,9 +52,6 @@ func newPut() *cobra.Command {
 					return nil, err
 				}
 				if absent {
-					if m.IfVersion != nil {
-						return nil, exit.Usagef("--if-absent and --if-version: give one of them")
-					}
 					m.IfVersion = new(uint64)
 				}
 				value, err := readValueArg(args[1:], cmd.InOrStdin(), cmd.ErrOrStderr())
@@ -74,6 +71,7 @@ func newPut() *cobra.Command {
 	}
 	flags.register(cmd, "store only if KEY is at this version; 0: only if absent")
 	cmd.Flags().BoolVar(&absent, "if-absent", false, "store only if KEY does not exist")
+	config.Exclude(cmd.Flags(), "if-absent", "if-version")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "the value expires after this time, such as 30s, 5m or 1d")
 	flags.registerExpires(cmd, "the value")
 	cmd.Flags().StringVar(&contentType, "content-type", "", "content type, stored with the value")

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
-	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
@@ -55,9 +55,6 @@ func (o operationCommand) command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: o.use, Short: o.short, Long: o.long + operateHelp, Example: o.example, Args: cli.RangeArgs(o.minArgs, o.maxArgs, o.argNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if flags.dryRun && flags.wait {
-				return exit.Usagef("--dry-run starts nothing that --wait could wait for: give one of them")
-			}
 			if o.showState != nil && len(args) == 0 && !flags.dryRun && !flags.wait && !cmd.Flags().Changed("none") {
 				return flags.WithClient(cmd, func(ctx context.Context, c *rest.Client) error {
 					ctx, cancel := context.WithTimeout(ctx, flags.Timeout)
@@ -77,6 +74,7 @@ func (o operationCommand) command() *cobra.Command {
 	f := cmd.Flags()
 	f.BoolVar(&flags.dryRun, "dry-run", false, "only show what would happen")
 	f.BoolVar(&flags.wait, "wait", false, "wait until the operation ends; --timeout then has no default")
+	config.Replace(f, "dry-run", "wait") // --wait must not turn a dry run into a change
 	f.StringVar(&flags.idempotencyKey, "idempotency-key", "", "start only one operation for all runs with this key, such as a UUID")
 	if o.needsConfirmation {
 		f.BoolVarP(&flags.yes, "yes", "y", false, "do not ask for confirmation")

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -70,9 +71,6 @@ func NewRecover() *cobra.Command {
 			"  kring recover --partition 7 --yes   do not ask",
 		Args: cli.RangeArgs(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.dryRun && o.yes {
-				return exit.Usagef("--dry-run changes nothing, --yes does: give one of them")
-			}
 			o.in, o.out, o.stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
 			o.isTerminal, o.overridesPerRequest = cli.IsTerminal(o.in), maxOverridesPerRequest
 			// Each call has its own timeout, so that the operator can take any time to answer.
@@ -84,6 +82,7 @@ func NewRecover() *cobra.Command {
 	cmd.Flags().UintSliceVar(&o.partitions, "partition", nil, "only these partitions, separated by commas")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "only show the copies")
 	cmd.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
+	config.Replace(cmd.Flags(), "dry-run", "yes") // --yes must not turn a dry run into a change
 	cmd.Flags().BoolVar(&o.acceptEmpty, "accept-empty", false, "start partitions without any copy as empty ones")
 	return cmd
 }

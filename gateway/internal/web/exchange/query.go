@@ -137,7 +137,7 @@ func (q Query) Number(name string, lowest, highest, fallback int) (int, error) {
 
 // ParseTimeout parses a positive duration. It reduces longer ones to highest.
 func ParseTimeout(name, s string, highest time.Duration) (time.Duration, error) {
-	d, err := parse.Duration(s)
+	d, err := parse.RequestDuration(s)
 	if err != nil || d <= 0 {
 		return 0, kverr.Newf(kverr.BadRequest, `%s must be a positive duration such as "2s", "250ms", or seconds such as "2"`, name)
 	}
@@ -166,7 +166,7 @@ func (x *Exchange) QueryAndTimeout(allowed ...string) (q Query, timeout time.Dur
 
 // ParseTTL reports whether s is a duration from 1 ms to core.MaxTTL.
 func ParseTTL(s string) (time.Duration, bool) {
-	d, err := parse.Duration(s)
+	d, err := parse.RequestDuration(s)
 	return d, err == nil && d >= time.Millisecond && d <= core.MaxTTL
 }
 
