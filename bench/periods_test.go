@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -144,6 +145,7 @@ func (d *drawnRun) count(from, to float64, timeOf func(Observation) time.Time) (
 // TestPartsOfARunAddUp draws runs with pauses, ramps, stalls, failures, interruptions and a blocked output. Each part
 // of a result must have the operations that an observer has seen in its period, and the parts must add up to the whole.
 func TestPartsOfARunAddUp(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range seeded.Each(t, 1, 40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			d := drawRun(seed)
