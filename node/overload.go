@@ -27,9 +27,8 @@ type loadShedder struct {
 func clockMillis(t replica.Time) uint64 { return uint64(time.Duration(t).Milliseconds()) + 1 }
 
 func (l *loadShedder) addGrant(frame *kringv1.BatchResponse, now replica.Time, ages *frameAges) {
-	g := l.intake.Grant(time.Duration(now), time.Duration(ages.least.Load()))
-	frame.ClockMillis, frame.HorizonMillis = clockMillis(now), millis(g.Horizon)
-	frame.Drain, frame.SlowWrites = g.Drain, g.SlowWrites
+	g := l.intake.Grant(time.Duration(ages.least.Load()))
+	frame.ClockMillis, frame.HorizonMillis, frame.Drain = clockMillis(now), millis(g.Horizon), g.Drain
 }
 
 // frameAges measures the way of a stream's frames.

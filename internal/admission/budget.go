@@ -67,7 +67,7 @@ func (b *Budget) Charge(caller Caller, n int) {
 	b.used.Add(int64(n))
 	if n < 0 {
 		now := b.now()
-		b.pauses.recordServed(now)
+		b.recordServed(now)
 		b.dropIfIdle(c)
 		b.admitWaiters(now)
 	}

@@ -45,11 +45,19 @@ func LaneOf(kind Kind, node ring.NodeID, p *ring.Partition, cost int) Lane {
 type Gates struct {
 	*floods
 	counts [Listing + 1]counts
-	// All full lanes drain together, because the nodes share their work as replicas.
-	drainUntil atomic.Int64
+	drain  drain
 
 	mu     sync.RWMutex
 	byLane map[Lane]*gate
+}
+
+// drain is a time in which all full lanes cut their windows. They do so together, because the nodes share their work as
+// replicas. A lane that is slower than its node's other lanes begins one itself, unless the nodes have just done so.
+type drain struct{ until, next atomic.Int64 }
+
+func (d *drain) begin(now, latency, next time.Duration) {
+	d.until.Store(int64(now + 2*latency))
+	d.next.Store(int64(now + next))
 }
 
 // NewGates returns open gates.
@@ -70,7 +78,7 @@ func (s *Gates) gate(l Lane) *gate {
 			defer g.mu.Unlock()
 			return len(g.clients) == 0 && g.now()-g.activeAt > maxWait
 		})
-		g = &gate{drainUntil: &s.drainUntil, fresh: true, grant: new(Grant)}
+		g = &gate{drain: &s.drain, fresh: true, grant: new(Grant)}
 		g.floor, g.limit = mixedWindow, minInFlight
 		if l.inSync != 0 {
 			g.floor = 1
@@ -120,9 +128,9 @@ func (s *Gates) Limit(kind Kind) (sum int) {
 type gate struct {
 	queues
 	grant        *Grant
-	drainUntil   *atomic.Int64
+	drain        *drain
 	floor, limit int
-	least        time.Duration // the latency without a queue
+	least        time.Duration // the latency in the last drain, unless it has fallen since
 	fresh        bool          // no request has ended since the lane was idle
 
 	inFlight   int // the cost of the requests of this generation
@@ -144,7 +152,7 @@ type flight struct {
 func (g *gate) horizon() time.Duration { return max(g.grant.Horizon, minHorizon, 2*g.least) }
 
 func (g *gate) drains() bool {
-	return g.latency > g.horizon()/2 && int64(g.now()) < g.drainUntil.Load()
+	return g.latency > g.horizon()*3/4 && int64(g.now()) < g.drain.until.Load()
 }
 
 // stalls reports whether the lane has answered nothing within the horizon. One request may be late for its own reasons.
@@ -189,7 +197,7 @@ func (g *gate) deallocate(now time.Duration, t Ticket, served bool) {
 	f, took := t.flight, now-t.admittedAt
 	if grant := f.grant.Load(); grant != nil {
 		if g.grant = grant; grant.Drain {
-			g.drainUntil.Store(int64(now + 2*took))
+			g.drain.begin(now, took, 2*drainPeriod*minHorizon)
 		}
 	}
 	if g.activeAt, g.fresh = now, false; f.generation != g.generation {
@@ -201,13 +209,12 @@ func (g *gate) deallocate(now time.Duration, t Ticket, served bool) {
 	}
 	if served {
 		g.delivered += t.cost
-		// Few requests form no queue on the way, so their latency is that of the distance, unless the node is slow.
-		if took < g.least || !g.grant.SlowWrites && f.ahead < mixedWindow || g.least == 0 {
-			g.least = took
-		}
 	}
-	if !f.inDrain {
+	switch {
+	case !f.inDrain || took < g.horizon()/8: // a stall that has ended needs no drain
 		g.measure(now, took, g.delivered-f.delivered, served)
+	case served && (took < g.least || took > g.latency*2/3): // in the second case, the drain has not helped
+		g.least = took
 	}
 }
 
@@ -220,11 +227,15 @@ func (g *gate) measure(now, took time.Duration, answered int, served bool) {
 	switch passed := now - g.measuredAt; {
 	case took > horizon:
 		g.setLimit(now, measured)
+		if served && g.waiting.Load() > 0 && int64(now) >= g.drain.next.Load() {
+			g.drain.begin(now, took, drainPeriod*minHorizon)
+		}
 	case served && passed > horizon: // a window that is not used proves nothing
 		g.setLimit(now, max(g.limit/2, scale(g.delivered-g.deliveredBefore, horizon, passed)))
 	}
 	if served {
 		g.limit, g.latency = max(g.limit, measured), took
+		g.least -= max(g.least-took, 0) / 8
 	}
 }
 

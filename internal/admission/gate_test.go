@@ -105,7 +105,7 @@ func (c *cluster) request(caller Caller, callerTimeout time.Duration, to *tally)
 	}
 }
 
-func (c *node) grant() Grant { return c.intake.Grant(time.Since(c.start), 0) }
+func (c *node) grant() Grant { return c.intake.Grant(0) }
 
 func (c *node) take(work int) time.Duration {
 	c.mu.Lock()

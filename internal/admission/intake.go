@@ -12,8 +12,6 @@ type Grant struct {
 	Horizon time.Duration
 	// Drain asks for a part of that, until the node has measured its latency without a queue.
 	Drain bool
-	// SlowWrites says that a write has recently spent more than half of minHorizon in the node.
-	SlowWrites bool
 	// Roomy allows at least initialWindow, because the node's disk serves many reads at once, or the node grants nothing.
 	Roomy bool
 }
@@ -25,8 +23,7 @@ type Grant struct {
 // slow disk or distant peers needs more in flight. A drain tells them apart: the horizon becomes twice the latency
 // that remains. Nothing else raises it.
 type Intake struct {
-	last      atomic.Pointer[round] // nil: none has ended
-	slowUntil atomic.Int64
+	last atomic.Pointer[round] // nil: none has ended
 
 	mu                         sync.Mutex
 	roundStart, nextDrain      time.Duration
@@ -48,9 +45,8 @@ func (in *Intake) lastRound() round {
 }
 
 // Grant returns what the node takes now from a sender whose round trip takes so long.
-func (in *Intake) Grant(now, distance time.Duration) Grant {
+func (in *Intake) Grant(distance time.Duration) Grant {
 	g := in.lastRound().Grant
-	g.SlowWrites = int64(now) < in.slowUntil.Load()
 	if distance > 0 {
 		g.Horizon = max(g.Horizon, minHorizon) + distance
 	}
@@ -61,9 +57,6 @@ func (in *Intake) Grant(now, distance time.Duration) Grant {
 func (in *Intake) Observe(now, took time.Duration, ahead int64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if took > minHorizon/2 {
-		in.slowUntil.Store(int64(now + maxDelay))
-	}
 	if now-took < in.roundStart {
 		return
 	}

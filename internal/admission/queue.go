@@ -53,8 +53,7 @@ type queues struct {
 	mu      sync.Mutex
 	clients map[Caller]*client
 	active  list.List // holds *client, in the order of their last turn
-	pauses  pauses
-	latency time.Duration // of the latest request that a gate has served outside of a drain
+	pauses
 	ticking bool
 }
 
@@ -178,7 +177,7 @@ func (q *queues) admit(now time.Duration, c *client, cost int, w *waiter) Ticket
 
 func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Request) *waiter {
 	w := &waiter{Request: r, arrivedAt: now, deadline: now + maxWait, ctx: ctx, done: make(chan struct{})}
-	w.workingAtArrival = q.pauses.working(now)
+	w.workingAtArrival = q.working(now)
 	if d, ok := ctx.Deadline(); ok && r.Deadline.IsZero() {
 		r.Deadline = d
 	}
@@ -283,7 +282,7 @@ func (t *Ticket) release(served bool) {
 			q.recordTimeout(now, c, w)
 		}
 	} else if served {
-		q.pauses.recordServed(now)
+		q.recordServed(now)
 	}
 	q.resource.deallocate(now, *t, served)
 	c.heldCost -= t.cost

@@ -16,25 +16,28 @@ var (
 	ErrCallerGone   = errors.New("the caller has left")
 )
 
-// pauses sums the times in which a resource has served nothing for at least minPause. A queue also grows then, for
-// example in a failover, and is gone soon after. So that time shows neither the pace of a queue nor a flood.
-type pauses struct{ lastServedAt, ended time.Duration }
+// pauses sums the times in which a resource has served nothing. A queue also grows then, for example in a failover, and
+// is gone soon after. So that time shows neither the pace of a queue nor a flood.
+type pauses struct {
+	lastServedAt, ended time.Duration
+	latency             time.Duration // of the latest request that a gate has served outside of a drain
+}
 
 // working is a clock that leaves the pauses out. It jumps back when a pause becomes known.
 func (p *pauses) working(now time.Duration) time.Duration {
-	if now-p.lastServedAt >= minPause {
+	if now-p.lastServedAt >= max(minPause, 2*p.latency) {
 		now = p.lastServedAt
 	}
 	return now - p.ended
 }
 
-func (p *pauses) recordServed(now time.Duration) { *p = pauses{now, now - p.working(now)} }
+func (p *pauses) recordServed(now time.Duration) { p.lastServedAt, p.ended = now, now-p.working(now) }
 
 // wasStuck reports whether nothing was served while w has waited, or during most of that time. If it has waited before
 // too, the server itself is the cause.
 func (q *queues) wasStuck(now time.Duration, w *waiter) bool {
-	worked := q.pauses.working(now) - w.workingAtArrival
-	return w.PriorWait < shortWait && (q.pauses.lastServedAt <= w.arrivedAt || 2*worked < now-w.arrivedAt)
+	worked := q.working(now) - w.workingAtArrival
+	return w.PriorWait < shortWait && (q.lastServedAt <= w.arrivedAt || 2*worked < now-w.arrivedAt)
 }
 
 func (w *waiter) age(now time.Duration) time.Duration { return now - w.arrivedAt + w.PriorWait }
@@ -66,7 +69,7 @@ func (w *waiter) timeout() time.Duration { return w.deadline - w.arrivedAt }
 // expectedWait returns the time for so many turns of c at its recent pace. It is 0 until the queue has stood for so
 // long.
 func (q *queues) expectedWait(now time.Duration, c *client, turns int, watched time.Duration) time.Duration {
-	worked := q.pauses.working(now) - c.pacedSince
+	worked := q.working(now) - c.pacedSince
 	if worked < watched || c.turns < minTimeouts {
 		return 0
 	}
@@ -126,7 +129,7 @@ func (q *queues) tick() {
 		if n := c.waiters.Len(); n > c.peakWaiters {
 			c.peakWaiters, c.growsUntil = n, now+minPause/2
 		}
-		if worked := q.pauses.working(now) - c.pacedSince; worked > maxDelay && c.turns > mixedWindow {
+		if worked := q.working(now) - c.pacedSince; worked > maxDelay && c.turns > mixedWindow {
 			c.pacedSince, c.turns = c.pacedSince+worked/2, c.turns/2 // the recent turns count most
 		}
 		if c.waiters.Len() == 0 {
@@ -169,7 +172,7 @@ func (q *queues) checkExpired(now time.Duration, w *waiter, timeout time.Duratio
 	case waited >= w.timeout()-max(min(maxReserve, w.timeout()/3), min(q.latency*3/2, w.timeout()*2/3)) &&
 		!q.wasStuck(now, w):
 		return ErrQueueTimeout
-	case now >= w.deadline, w.MaxStall > 0 && min(waited, now-q.pauses.lastServedAt) >= w.MaxStall:
+	case now >= w.deadline, w.MaxStall > 0 && min(waited, now-q.lastServedAt) >= w.MaxStall:
 		return context.DeadlineExceeded // the resource was stuck, and not overloaded
 	case ask && w.callerLeft(now):
 		return ErrCallerGone

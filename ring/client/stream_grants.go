@@ -22,7 +22,7 @@ const maxClockDrift = 1000
 func (s *nodeState) observe(m *kringv1.BatchResponse, now time.Time) {
 	grant := admission.Grant{
 		Horizon: time.Duration(m.HorizonMillis) * time.Millisecond, Drain: m.Drain,
-		SlowWrites: m.SlowWrites, Roomy: m.WaitsForDisk || m.ClockMillis == 0,
+		Roomy: m.WaitsForDisk || m.ClockMillis == 0,
 	}
 	if s.grant == nil || grant != *s.grant {
 		s.grant = new(grant)

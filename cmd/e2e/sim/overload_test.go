@@ -209,6 +209,22 @@ var overloads = map[string]func(*world, func(*cluster) func(string) fate){
 		after := c.offer(write, keys, slowRate/2)
 		c.check(progress, after.fates[fateRefused]+after.fates[fateUnknown] == 0, "it does not recover: %v", after)
 	},
+	// Two disks become slow without being saturated. Only one of them can be sidelined.
+	"slow-syncs": func(w *world, open func(*cluster) func(string) fate) {
+		c, keys, others := w.slowCluster(5, 0)
+		keys = append(keys, others...)
+		c.random.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+		write := open(c)
+		c.beside(func() {
+			c.sleep(time.Second)
+			for _, s := range c.of(identity.Node)[3:] {
+				s.disk.slowBy.Store(int64(150 * time.Millisecond))
+			}
+		})
+		c.offer(write, keys, slowRate)
+		o := c.offer(write, keys, slowRate)
+		c.check(progress, o.fates[fateRefused]+o.fates[fateUnknown] == 0, "slow lanes have stayed narrow: %v", o)
+	},
 	// Six nodes serve twice the rate of three.
 	"drain": func(w *world, open func(*cluster) func(string) fate) {
 		c, keys, others := w.slowCluster(6, 6)

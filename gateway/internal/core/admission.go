@@ -23,7 +23,7 @@ var ErrOverload = kverr.Retry(kverr.Busy, time.Second, "the cluster is overloade
 var errQueueTimeout = kverr.Retry(kverr.Busy, time.Second, "the request has spent its time waiting behind others: nothing was done; try again later")
 
 var errStalled = kverr.Retry(kverr.Unavailable, time.Second,
-	"the nodes for this request have not answered earlier ones: nothing was done; try again later")
+	"the request has waited in vain for its nodes to answer earlier ones: nothing was done; try again later")
 
 // Admission decides when the requests of all frontends reach the cluster. A request for one key waits only for that key's
 // nodes. Admission also reports the queues of the budgets.

@@ -20,7 +20,6 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
-	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -39,8 +38,7 @@ func startSlow(t *testing.T, capacity int, change func(*settings)) (*harness, *p
 	p := &pipePool{accepted: make(chan net.Conn), idle: make(chan net.Conn, 10_000), closed: make(chan struct{})}
 	h := start(t, change, func(c *settings) { p.Listener, c.Listener = c.Listener, p })
 	turns := make(chan struct{}, 1)
-	h.twin.before = func(ctx context.Context, _ string, _ []byte) error {
-		admission.TurnOf(ctx).Granted(&admission.Grant{SlowWrites: true})
+	h.twin.before = func(context.Context, string, []byte) error {
 		turns <- struct{}{}
 		<-time.After(time.Second / time.Duration(capacity))
 		<-turns

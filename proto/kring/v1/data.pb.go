@@ -199,9 +199,8 @@ type BatchResponse struct {
 	ClockMillis  uint64 `protobuf:"varint,3,opt,name=clock_millis,json=clockMillis,proto3" json:"clock_millis,omitempty"` // the node's monotonic clock; 0: the node sends none of the following fields
 	// The client may have in flight what the node answers it within this time; 0: the least horizon.
 	HorizonMillis uint32   `protobuf:"varint,4,opt,name=horizon_millis,json=horizonMillis,proto3" json:"horizon_millis,omitempty"`
-	Drain         bool     `protobuf:"varint,5,opt,name=drain,proto3" json:"drain,omitempty"`                             // the client should send only a part of that, so that the node can measure its latency
-	Parked        []uint64 `protobuf:"varint,6,rep,packed,name=parked,proto3" json:"parked,omitempty"`                    // IDs of requests that wait for a lock or a handover, and no longer count as in flight
-	SlowWrites    bool     `protobuf:"varint,7,opt,name=slow_writes,json=slowWrites,proto3" json:"slow_writes,omitempty"` // writes have recently waited in the node, so their latency is not that of the distance
+	Drain         bool     `protobuf:"varint,5,opt,name=drain,proto3" json:"drain,omitempty"`          // the client should send only a part of that, so that the node can measure its latency
+	Parked        []uint64 `protobuf:"varint,6,rep,packed,name=parked,proto3" json:"parked,omitempty"` // IDs of requests that wait for a lock or a handover, and no longer count as in flight
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,13 +275,6 @@ func (x *BatchResponse) GetParked() []uint64 {
 		return x.Parked
 	}
 	return nil
-}
-
-func (x *BatchResponse) GetSlowWrites() bool {
-	if x != nil {
-		return x.SlowWrites
-	}
-	return false
 }
 
 type Request struct {
@@ -2308,16 +2300,14 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x13kring/v1/data.proto\x12\bkring.v1\x1a\x14kring/v1/error.proto\x1a\x13kring/v1/ring.proto\"c\n" +
 	"\fBatchRequest\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\x12$\n" +
-	"\x0esent_at_millis\x18\x02 \x01(\x04R\fsentAtMillis\"\x80\x02\n" +
+	"\x0esent_at_millis\x18\x02 \x01(\x04R\fsentAtMillis\"\xdf\x01\n" +
 	"\rBatchResponse\x120\n" +
 	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\x12$\n" +
 	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\x12!\n" +
 	"\fclock_millis\x18\x03 \x01(\x04R\vclockMillis\x12%\n" +
 	"\x0ehorizon_millis\x18\x04 \x01(\rR\rhorizonMillis\x12\x14\n" +
 	"\x05drain\x18\x05 \x01(\bR\x05drain\x12\x16\n" +
-	"\x06parked\x18\x06 \x03(\x04R\x06parked\x12\x1f\n" +
-	"\vslow_writes\x18\a \x01(\bR\n" +
-	"slowWrites\"\xfe\t\n" +
+	"\x06parked\x18\x06 \x03(\x04R\x06parked\"\xfe\t\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +

@@ -101,16 +101,6 @@ func (m *BatchResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.SlowWrites {
-		i--
-		if m.SlowWrites {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x38
-	}
 	if len(m.Parked) > 0 {
 		end := i
 		i = protohelpers.EncodePackedVarints(dAtA, i, m.Parked)
@@ -2108,9 +2098,6 @@ func (m *BatchResponse) SizeVT() (n int) {
 		}
 		n += 1 + protohelpers.SizeOfVarint(uint64(l)) + l
 	}
-	if m.SlowWrites {
-		n += 2
-	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3218,26 +3205,6 @@ func (m *BatchResponse) unmarshalVTUnsafeDepth(dAtA []byte, dEpTh int) error {
 			} else {
 				return fmt.Errorf("proto: wrong wireType = %d for field Parked", wireType)
 			}
-		case 7:
-			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field SlowWrites", wireType)
-			}
-			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
-			}
-			m.SlowWrites = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
