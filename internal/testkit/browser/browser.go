@@ -103,10 +103,16 @@ func (p *Page) Reloads(cause func()) {
 	p.t.Helper()
 	p.Eval("window.loadedBefore = true", nil)
 	cause()
-	await.Until(p.t, "the page has loaded again", func() bool {
+	p.UntilLoaded("!window.loadedBefore")
+}
+
+// UntilLoaded is Until for a page that may load again meanwhile.
+func (p *Page) UntilLoaded(expression string) {
+	p.t.Helper()
+	await.Until(p.t, "a page has loaded with "+expression, func() bool {
 		// The evaluation fails while one document replaces the other.
-		const isNew = "!window.loadedBefore && document.readyState === 'complete'"
-		loaded, err := chromedp.Run(p.ctx, chromedp.Evaluate[bool](isNew))
+		script := "document.readyState === 'complete' && Boolean(" + expression + ")"
+		loaded, err := chromedp.Run(p.ctx, chromedp.Evaluate[bool](script))
 		return err == nil && loaded
 	})
 }

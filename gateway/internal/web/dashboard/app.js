@@ -7,7 +7,7 @@ import { events, operations, present } from './changes.js'
 import { chart } from './chart.js'
 import { addNode, followDev, handy, traffic } from './dev.js'
 import { fill, h } from './dom.js'
-import { call, heavyNow, now, silence, stale, start, state } from './feed.js'
+import { call, claimAddress, heavyNow, now, silence, stale, start, state } from './feed.js'
 import { hour } from './hour.js'
 import { freeName, joinForm } from './join.js'
 import { keys, route as routeKeys } from './keys.js'
@@ -268,6 +268,7 @@ if (kept.theme === 'dark' || kept.theme === 'light') root.dataset.theme = kept.t
 element('theme').addEventListener('click', () => { root.dataset.theme = kept.theme = isDark() ? 'light' : 'dark' })
 
 function route() {
+  claimAddress()
   const [, tab = '', query] = /^#\/(\w*)\??(.*)/.exec(location.hash) ?? []
   if (tab === 'keys') routeKeys(new URLSearchParams(query))
   if (tab === 'space') routeUsage(new URLSearchParams(query))

@@ -114,8 +114,17 @@ const isAnother = id => Boolean(id) && id !== (clusterID ||= id)
 function startOver(keepAddress = false) {
   close()
   document.body.hidden = true
-  if (!keepAddress) history.replaceState(null, '', location.hash.replace(/\?.*/s, '') || '#/')
+  history.replaceState(null, '', keepAddress ? location.href : bareAddress())
   location.reload()
+}
+
+const bareAddress = () => location.hash.replace(/\?.*/s, '') || '#/'
+
+// claimAddress removes the key or prefix from an address that another sign-in has left in the tab's history. A page cannot
+// change the other entries, so each entry carries the ID of the sign-in that has used it. A pasted link has none yet.
+export function claimAddress() {
+  if (history.state && history.state.signInID !== signInID) history.replaceState(null, '', bareAddress())
+  if (hasData) history.replaceState({ signInID }, '')
 }
 
 function place(table, i, [primary, copies, joining = NONE]) {
@@ -145,14 +154,16 @@ function tally(table) {
   }
 }
 
-// The token is kept for this tab only.
-function storedToken() {
-  try { return sessionStorage.kringToken ?? '' } catch { return '' } // it then lasts until the page is closed
+// The token and the ID of its sign-in are kept for this tab only. Without storage, they last until the page is closed.
+function stored(name) {
+  try { return sessionStorage[name] ?? '' } catch { return '' }
 }
-let token = storedToken()
+let token = stored('kringToken'), signInID = stored('kringSignIn')
 
-// The Back button can bring back this page with all its data, after the viewer has signed out in a later one.
-addEventListener('pageshow', e => { if (e.persisted && token !== storedToken()) startOver() })
+// The Back button can bring back this page with all its data, after its sign-in has ended in a later one.
+addEventListener('pageshow', e => {
+  if (e.persisted && (token !== stored('kringToken') || signInID !== stored('kringSignIn'))) startOver()
+})
 
 let hasData = false // the gateway has answered a request with this token
 let refusedAt = ''  // the address at which it last refused a request for lack of rights
@@ -161,28 +172,32 @@ let rights          // the data of the stream's first event access; '': the clus
 
 export const hasToken = () => token !== ''
 
-// keep stores the token, and reports whether it will survive a reload.
-function keep(text) {
+export const randomID = () => [...crypto.getRandomValues(new Uint8Array(16))].map(b => b.toString(16).padStart(2, '0')).join('')
+
+// renewSignIn ends the present sign-in, and begins one with this token. It reports whether that will survive a reload.
+function renewSignIn(text = token) {
   token = text
-  try { sessionStorage.kringToken = token } catch { return false }
+  signInID = randomID()
+  try { Object.assign(sessionStorage, { kringToken: token, kringSignIn: signInID }) } catch { return false }
   return true
 }
 
 // signIn uses a token from now on. A link that needed one still leads to its page.
 export function signIn(text) {
-  if (keep(text.trim()) && hasData) return startOver(refusedAt === location.hash)
+  if (renewSignIn(text.trim()) && hasData) return startOver(refusedAt === location.hash)
   rights = undefined
   open()
 }
 
 export function signOut() {
-  keep('')
+  renewSignIn('')
   startOver()
 }
 
 // lock shows the form for a token, and returns the error for the request that the gateway has refused.
 function lock(why) {
-  if (hasData) startOver()
+  renewSignIn()
+  if (hasData || history.state) startOver()
   state.locked = why
   changed({})
   return new Error(why)
@@ -192,9 +207,12 @@ function lock(why) {
 async function request(path, { headers, ...options }) {
   if (/[^!-~]/.test(token)) throw lock('this is no token: it has a space, or a character that is invisible or not ASCII')
   const sent = token, at = location.hash
-  const answer = await fetch(path, { ...options, headers: sent ? { ...headers, Authorization: `Bearer ${sent}` } : headers })
+  const answer = await fetch(path, { ...options, cache: 'no-store', headers: sent ? { ...headers, Authorization: `Bearer ${sent}` } : headers })
   if (answer.status === 403) refusedAt = at
-  hasData ||= answer.ok
+  if (answer.ok && !hasData) {
+    hasData = true
+    claimAddress()
+  }
   if (answer.status !== 401) return answer
   const { detail = 'a token is needed' } = await answer.json().catch(() => ({})) // a proxy may have answered
   throw sent === token ? lock(detail) : new Error(detail)
@@ -244,7 +262,10 @@ function hear(block) {
   last = id ?? last
   if (!(event in take) || !stream) return
   rights ??= event === 'access' ? data : ''
-  if (event === 'access' && data !== rights) return startOver()
+  if (event === 'access' && data !== rights) {
+    renewSignIn()
+    return startOver()
+  }
   if (event !== 'access') state.heard = performance.now()
   try {
     take[event](JSON.parse(data))

@@ -197,7 +197,7 @@ export function keys({ changed, point }) {
   for (const [id, { form }] of unsaved) if (!form) unsaved.delete(id) // its write has succeeded
   const address = open ? `#/keys?${parameter('key', open.key)}` : addressOf(list.prefix)
   // A link that the token may not open stays in the address, for a viewer who signs in.
-  if (!revealing && !(list.error && !list.keys?.length) && shownAt === location.hash && location.hash !== address) history.replaceState(null, '', shownAt = address)
+  if (!revealing && !(list.error && !list.keys?.length) && shownAt === location.hash && location.hash !== address) history.replaceState(history.state, '', shownAt = address)
   const toggle = k => {
     setOpen(list.open && idOf(list.open.key) === idOf(k) ? null : k)
     point(list.open?.key.key ?? '')
