@@ -9,7 +9,7 @@ import (
 // recordImpact adds the newest requests of clients to the operations, and replicates the figures that are due.
 func (l *leader) recordImpact(now time.Time) error {
 	t := l.mapFeed.table()
-	if !l.impact.Advance(l.fsm.operations(), now, l.heartbeats.clusterTime(t, now)) {
+	if !l.impact.Advance(l.fsm.operations(), l.moves.ReportGap(now), now, l.heartbeats.clusterTime(t, now)) {
 		return nil
 	}
 	return l.impact.Store(now, func(cmd *kringv1.RecordImpactCommand) error {

@@ -23,6 +23,7 @@ func (l *leader) planMoves(now time.Time) error {
 		Rebalance: weigh.EffectiveLimits(control.Rebalance, control.Open), Held: plan.Held(&control, v), Bytes: l.copySizes.estimator(l.heartbeats.meanCopyOnDisk), Measured: l.copySizes.measuredSizes(),
 		Weights: weigh.ForPlan(control.Weights, l.heartbeats.clusterTime(t, now)), HasClients: l.moves.HasClients(),
 		Intents: control.Intents, Growing: plan.Growing(control.Open),
+		SizesAreGuessed: l.copySizes.lastSample() == nil,
 	}
 	took, err := l.planner.Refresh(in, time.Now)
 	if err != nil {

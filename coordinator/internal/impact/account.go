@@ -4,6 +4,8 @@ import (
 	"math"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -91,6 +93,15 @@ func (p *period) figures() *kringv1.ClientPeriod {
 	}
 }
 
+// markPartial also corrects a closed period. It copies the figures, which the state may share.
+func (p *period) markPartial() {
+	p.partial = true
+	if p.final != nil {
+		p.final = proto.CloneOf(p.final)
+		p.final.Partial = true
+	}
+}
+
 func (p *period) close() {
 	p.final = p.figures()
 	p.final.Closed = true
@@ -101,9 +112,10 @@ func (p *period) close() {
 type account struct {
 	periods []*period
 
-	// What has happened since the account was last stored, at storedAt.
-	hasRequests, hasFailures, hasClosed bool
-	storedAt                            time.Time
+	// What has happened since the account was last stored, at storedAt. hasChanged: a period has closed, or has
+	// become partial.
+	hasRequests, hasFailures, hasChanged bool
+	storedAt                             time.Time
 }
 
 // newAccount continues from the stored figures, which may be nil. The recorder knows nothing about the time before
@@ -133,12 +145,16 @@ func (a *account) add(s *slot, b bounds) {
 			a.periods = append(a.periods, &period{counts: &counts{}})
 		}
 		p := a.periods[i]
+		if s.gapMillis != 0 && s.gapMillis < b[i+1] && !p.partial {
+			p.markPartial()
+			a.hasChanged = true
+		}
 		switch {
 		case p.final != nil:
 		case s.endMillis > b[i+1]:
 			p.partial = p.partial || !s.complete // the silence may have begun in this period
 			p.close()
-			a.hasClosed = true
+			a.hasChanged = true
 		default:
 			p.add(s)
 			a.hasRequests = a.hasRequests || s.requests > 0
@@ -149,8 +165,8 @@ func (a *account) add(s *slot, b bounds) {
 
 // isDue reports whether the account should be stored now.
 func (a *account) isDue(now time.Time) bool {
-	if a.hasClosed || len(a.periods) == 0 {
-		return a.hasClosed
+	if a.hasChanged || len(a.periods) == 0 {
+		return a.hasChanged
 	}
 	interval := minStoreInterval
 	if !a.hasFailures {

@@ -3,7 +3,7 @@
 //
 // The leader collects the requests that heartbeats report in short slots, and adds each slot to the operations. From
 // time to time, it stores their figures in the replicated state, from which the next leader continues. A period is
-// marked as partial if no leader has measured some of it.
+// marked as partial if no leader has measured some of it, or a gateway has not reported some of it.
 package impact
 
 import (
@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -31,7 +32,10 @@ type slot struct {
 	counts
 	endMillis int64 // by the cluster's clock, as the times of operations are
 	duration  time.Duration
-	complete  bool // all members have reported to this leader
+	complete  bool // members have found this leader, and not all gateways are missing
+	// gapMillis is the time since which the reports of a gateway are missing; 0: none are. It may precede the slot,
+	// because a silence is noticed late.
+	gapMillis int64
 }
 
 // Recorder holds the leader's figures. The zero value is ready, and is safe for concurrent use.
@@ -70,7 +74,7 @@ func (r *Recorder) Observe(report *kringv1.LatencyCounts, now time.Time) {
 
 // Advance ends the current slot if it is due, adds it to the operations, and reports whether it has done so. operations
 // are all those of the state, sorted by ID. clusterNow is now by the cluster's clock.
-func (r *Recorder) Advance(operations []*kringv1.Operation, now, clusterNow time.Time) bool {
+func (r *Recorder) Advance(operations []*kringv1.Operation, gap plan.ReportGap, now, clusterNow time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// A slot lasts until a heartbeat arrives. Silence says nothing about clients.
@@ -79,7 +83,10 @@ func (r *Recorder) Advance(operations []*kringv1.Operation, now, clusterNow time
 	}
 	newest := &slot{
 		counts: r.pending, endMillis: clusterNow.UnixMilli(), duration: now.Sub(r.slotStart),
-		complete: !r.slotStart.Before(r.completeSince),
+		complete: !r.slotStart.Before(r.completeSince) && !gap.AllUntil.After(r.slotStart),
+	}
+	if gap.To.After(r.slotStart) {
+		newest.gapMillis = clusterNow.Add(gap.From.Sub(now)).UnixMilli()
 	}
 	r.pending, r.slotStart = counts{}, now
 	r.recent = append(r.recent[max(len(r.recent)+1-maxRecentSlots, 0):], newest)

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/coordinator/internal/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -19,6 +20,7 @@ type cluster struct {
 	Recorder
 	now        time.Time
 	operations []*kringv1.Operation
+	gap        plan.ReportGap
 	stores     int
 	storeErr   error
 }
@@ -41,7 +43,7 @@ func (c *cluster) run(t *testing.T, d time.Duration, report *kringv1.LatencyCoun
 	for range d / beat {
 		c.now = c.now.Add(beat)
 		c.Observe(report, c.now)
-		if !c.Advance(c.operations, c.now, time.UnixMilli(c.millis())) {
+		if !c.Advance(c.operations, c.gap, c.now, time.UnixMilli(c.millis())) {
 			continue
 		}
 		if err := c.Store(c.now, c.store); err != nil {
@@ -149,10 +151,34 @@ func TestSilenceIsNoRateOfZero(t *testing.T) {
 	c.run(t, 5*time.Second, traffic(1000, 2000, 0))
 	for range 100 {
 		c.now = c.now.Add(100 * time.Millisecond)
-		c.Advance(c.operations, c.now, time.UnixMilli(c.millis()))
+		c.Advance(c.operations, c.gap, c.now, time.UnixMilli(c.millis()))
 	}
 	c.run(t, 5*time.Second, traffic(1000, 2000, 0))
 	requirePeriod(t, c.periods(op)[1], 1000, 2000, 0, true)
+}
+
+// TestGapOfAGateway has a gateway that stops in the last second of an operation. The leader notices that after the end.
+func TestGapOfAGateway(t *testing.T) {
+	for _, isTheOnlyOne := range []bool{false, true} {
+		c := newCluster()
+		c.run(t, 20*time.Second, traffic(1000, 2000, 0))
+		op := c.start(state.OpDrain)
+		c.run(t, 5*time.Second, traffic(1000, 2000, 0))
+		c.end(op)
+		c.run(t, time.Second, traffic(1000, 2000, 0))
+		require.True(t, op.GetClients().GetPeriods()[1].GetClosed())
+
+		c.gap = plan.ReportGap{From: c.now.Add(-2 * time.Second), To: c.now.Add(4 * time.Second)}
+		meanwhile := traffic(1000, 2000, 0)
+		if isTheOnlyOne {
+			c.gap.AllUntil, meanwhile = c.gap.To, nil
+		}
+		c.run(t, 4*time.Second, meanwhile)
+		c.run(t, 10*time.Second, traffic(1000, 2000, 0))
+		for i, partial := range []bool{false, true, true} {
+			requirePeriod(t, op.GetClients().GetPeriods()[i], 1000, 2000, 0, partial)
+		}
+	}
 }
 
 func TestJoinsLastUntilTheLastOneEnds(t *testing.T) {

@@ -23,6 +23,7 @@ const (
 // throttle reads how long the nodes took.
 type clientFigures struct {
 	completeSince time.Time // every member reports to this coordinator; zero: it does not lead
+	gateways      gatewayReports
 	latency       latencyTracker
 	rates         [numRateBuckets]rateBucket
 	shown         *kringv1.ClientLatency // nil: not known
@@ -48,6 +49,9 @@ func (f *clientFigures) add(req *kringv1.HeartbeatRequest, now time.Time) {
 	if f.completeSince.IsZero() {
 		f.latency.reset(now)
 		f.completeSince = now.Add(leaderSearchDuration)
+	}
+	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY {
+		f.gateways.add(req, now)
 	}
 	report := ClientReport(req)
 	requests := report.GetUntimed()
@@ -81,6 +85,9 @@ func (f *clientFigures) spread(requests, failed float64, over time.Duration, now
 func (f *clientFigures) refresh(now time.Time) {
 	end := bucketNumber(now.Add(-clientReportDelay)) // the first bucket that is incomplete
 	first := max(end-int64(latencyWindow/latencyBucketDuration), bucketNumber(f.completeSince))
+	if lacking := f.gateways.newestGap(now).AllUntil; !lacking.IsZero() {
+		first = max(first, bucketNumber(lacking)+1)
+	}
 	window := time.Duration(end-first) * latencyBucketDuration
 	if f.completeSince.IsZero() || window < minClientWindow {
 		f.shown = nil

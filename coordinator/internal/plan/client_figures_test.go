@@ -50,3 +50,48 @@ func TestNewLeaderShowsNoBacklogAsARate(t *testing.T) {
 	}
 	require.Equal(t, 3, shown, "the figures of the first seconds are not known")
 }
+
+func TestRestartedGatewayLeavesAGap(t *testing.T) {
+	const interval = 200 * time.Millisecond
+	for _, test := range []struct {
+		name             string
+		others           []string
+		absence, covered time.Duration // of g1, and of its next report
+		hasGap, isKnown  bool
+	}{
+		{"late heartbeat", nil, time.Second, time.Second + interval, false, true},
+		{"quick restart", nil, interval, interval, true, false},
+		{"outage", nil, 12 * time.Second, interval, true, false},
+		{"outage of one of two", []string{"g2"}, 12 * time.Second, interval, true, true},
+	} {
+		var f clientFigures
+		now, isKnown := time.Unix(1000, 0), true
+		run := func(d, covered time.Duration, ids []string) {
+			for range d / interval {
+				now = now.Add(interval)
+				for _, id := range ids {
+					f.add(&kringv1.HeartbeatRequest{
+						Id: id, Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY, UnixNanos: now.UnixNano(),
+						Latency: requestsOver(20, covered),
+					}, now)
+				}
+				f.refresh(now)
+				isKnown = isKnown && f.shown != nil
+			}
+		}
+		all := append([]string{"g1"}, test.others...)
+		run(10*time.Second, interval, all)
+		stopped := now
+		isKnown = true
+		run(test.absence, interval, test.others)
+		require.Equal(t, test.absence > maxGatewaySilence, f.gateways.newestGap(now).To.Equal(now), test.name)
+		run(interval, test.covered, all)
+		returned := now
+		run(10*time.Second, interval, all)
+
+		require.Equal(t, test.isKnown, isKnown, test.name)
+		require.NotNil(t, f.shown, test.name)
+		gap := f.gateways.newestGap(now)
+		require.Equal(t, test.hasGap, gap.From.Equal(stopped) && gap.To.Equal(returned), test.name)
+	}
+}

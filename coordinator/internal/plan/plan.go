@@ -35,7 +35,9 @@ type Input struct {
 	Bytes   func(ring.PartitionID) uint64 // estimated size of one copy; nil: unknown
 	// Measured has the sizes of the partitions whose primaries have measured them. Only those can count as small.
 	Measured map[ring.PartitionID]uint64
-	Weights  ring.Weights
+	// SizesAreGuessed says that the nodes have not answered this leader's first survey yet. Bytes may be far too low.
+	SizesAreGuessed bool
+	Weights         ring.Weights
 	// HasClients says that clients send requests, so that fewer moves run at once.
 	HasClients bool
 	Intents    state.Intents // those of Table

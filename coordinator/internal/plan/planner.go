@@ -84,6 +84,7 @@ func (p *Planner) Tell(l *Remaining) {
 	l.peaks = p.peaks
 	if p.plan != nil {
 		l.Moves, l.nodeTargets, l.Bytes, l.View = p.plan.List(p.input), p.plan.nodeTargets, p.input.Bytes, p.input.View
+		l.sizesAreGuessed = p.input.SizesAreGuessed
 		l.planIsCurrent = p.input.Table == l.Table && p.plan.staleness == targetsFresh
 		l.planVersion, l.nodesToReplace, l.hasStepsLeft = p.plan.tableVersion, p.input.Out, !p.plan.isComplete()
 		l.deferredMoves, l.forecast = p.plan.deferredMoves(p.input), p.plan.forecast

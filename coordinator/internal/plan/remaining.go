@@ -26,6 +26,7 @@ type Remaining struct {
 	skipReasons     map[ring.PartitionID]skipReasons
 	receiveBlockers map[ring.NodeID]waitReason
 	nodesToReplace  map[ring.NodeID]bool // see Input.Out
+	sizesAreGuessed bool                 // see Input.SizesAreGuessed
 	// planIsCurrent: the plan is up to date with Table, so a step that it does not contain is done.
 	planIsCurrent bool
 	hasStepsLeft  bool   // the plan has steps left, after which another plan may follow

@@ -141,7 +141,7 @@ func (l *Remaining) addEstimates(a *account, op *kringv1.Operation) {
 		off := l.nodeTarget(node).Off
 		a.expect(Share{Copies: uint32(off), Bytes: uint64(off) * l.meanCopyBytes()})
 	}
-	if l.Bytes == nil { // a new leader knows no sizes yet
+	if l.lacksSizes(a) {
 		mean := a.arrived.Bytes / uint64(max(a.arrived.Copies, 1))
 		a.pending.Bytes = max(announced.minus(a.arrived).Bytes, mean*uint64(a.pending.Copies))
 		a.left.Bytes = a.pending.Bytes
@@ -155,6 +155,12 @@ func (l *Remaining) addEstimates(a *account, op *kringv1.Operation) {
 	} else if onlyDeletes || op.GetMoved() == nil {
 		a.arrived = announced.minus(a.pending)
 	}
+}
+
+// lacksSizes reports whether the leader is so new that the announcement and the copies that have arrived say more about
+// the sizes than Bytes does.
+func (l *Remaining) lacksSizes(a *account) bool {
+	return l.Bytes == nil || l.sizesAreGuessed && a.arrived.Bytes > 0
 }
 
 // isStalled reports whether the plan lacks moves of op for another reason than that other moves come first.

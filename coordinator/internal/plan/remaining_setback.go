@@ -45,7 +45,7 @@ func (p *progressPeaks) record(id uint64, a *account, open []*kringv1.Operation)
 	return peak
 }
 
-// setbackMessage returns why the progress of op is lower than it has been, or "".
+// setbackMessage returns why the progress of op is lower than it has been, or may differ from it, or "".
 func (l *Remaining) setbackMessage(op *kringv1.Operation, a *account) string {
 	peak := *a
 	if l.peaks != nil && l.planVersion > 0 { // a new leader has only estimates until its first plan
@@ -55,6 +55,8 @@ func (l *Remaining) setbackMessage(op *kringv1.Operation, a *account) string {
 	switch {
 	case lost > 0:
 		return "progress fell: " + wording.Plural(lost, "copy") + " had arrived, and then fell out of sync"
+	case !a.isBehind(&peak) && l.lacksSizes(a) && a.arrived.Bytes > 0:
+		return "progress is an estimate: the new leading coordinator has not measured the copies yet"
 	case !a.isBehind(&peak):
 		return ""
 	case more > 0:

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -107,6 +108,22 @@ func TestProgressWithoutAPlan(t *testing.T) {
 	op.CopiesTotal, op.BytesTotal, op.Moved = 5, 500, &kringv1.Amount{Copies: 2, Bytes: 100}
 	p := (&Remaining{Table: newMover(3).table}).Progress(op)
 	require.Equal(t, []uint64{3, 400}, []uint64{uint64(p.GetCopiesLeft()), p.GetBytesLeft()}, "a new leader knows no sizes yet")
+}
+
+// TestNewLeaderKeepsTheProgress has a first plan from the space on the disks, while the data is still in the logs.
+func TestNewLeaderKeepsTheProgress(t *testing.T) {
+	op := drainOf("n1")
+	op.CopiesTotal, op.BytesTotal, op.Moved = 5, 5<<20, &kringv1.Amount{Copies: 2, Bytes: 2 << 20}
+	l := &Remaining{Table: newMover(3).table, planVersion: 1, peaks: &progressPeaks{byOperation: map[uint64]account{}}}
+	l.Control.Open = []*kringv1.Operation{op}
+	for _, size := range []uint64{1000, 1 << 20} {
+		l.Bytes, l.sizesAreGuessed = func(ring.PartitionID) uint64 { return size }, size == 1000
+		p := l.Progress(op)
+		message := p.GetOperation().GetMessage()
+		require.EqualValues(t, 3<<20, p.GetBytesLeft())
+		require.NotContains(t, message, "progress fell")
+		require.Equal(t, l.sizesAreGuessed, strings.Contains(message, "is an estimate"), message)
+	}
 }
 
 func TestMinimumOfAWeight(t *testing.T) {
