@@ -155,6 +155,14 @@ func TestPageTellsWhatHappens(t *testing.T) {
 			"moves wait", `s.rebalance.moves_left = 2; s.rebalance.waits_for = ['n4']`,
 			"Moves wait for n4", "2 copies still to move",
 		},
+		{
+			"undone join", `undo('join', 900); run('drain', 'n3', 2, 1); const [join, drain] = s.operations
+				Object.assign(drain, { id: 2, started: join.ended })`,
+			"The join of n3 was undone", "1 copy still to move back",
+		},
+		{"no operations", `s.operations = null`, "Moves are not known", "have not reported"},
+		{"no moves", `more('n4'); down('n2', 4e4); s.rebalance = null`, "n2 is down. Every key still answers", "not known"},
+		{"old state", `s.at -= 9000`, "Connecting", "as of"},
 		{"levelling", `s.rebalance.moves_left = 1`, "Evening out the load", "1 copy still to move."},
 	} {
 		var told struct{ Title, Text string }

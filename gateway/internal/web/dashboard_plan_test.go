@@ -142,12 +142,14 @@ func TestPageRepeatsAStartWithAnUnknownOutcome(t *testing.T) {
 		if (options.method !== 'POST') return real(path, options)
 		if (path.includes('dry_run')) return Response.json({ copies: 9, nodes: [] })
 		const code = window.codes[window.keys.push(new Headers(options.headers).get('Idempotency-Key')) - 1]
-		return code ? Response.json({ code, detail: code }, { status: 500 }) : Response.json({ id: 1 })
+		const outcome = code === 'outcome_unknown' ? 'unknown' : 'none'
+		return code ? Response.json({ code, detail: code, outcome }, { status: 500 }) : Response.json({ id: 1 })
 	}`)
+	const unknown = "No coordinator has confirmed the request. The change may have been made."
 	for codes, want := range map[string]string{
 		`['outcome_unknown']`:              "2 requests, 1 key: started",
-		`Array(9).fill('outcome_unknown')`: "3 requests, 1 key: outcome_unknown",
-		`['outcome_unknown', 'deadline']`:  "2 requests, 1 key: outcome_unknown",
+		`Array(9).fill('outcome_unknown')`: "3 requests, 1 key: " + unknown,
+		`['outcome_unknown', 'deadline']`:  "2 requests, 1 key: " + unknown,
 		`['conflict']`:                     "1 requests, 1 key: conflict",
 	} {
 		var got string

@@ -1,5 +1,7 @@
 // The changes of the cluster, with the figures that the gateway has computed. Functions of the state alone.
 
+import { clock } from './text.js'
+
 /** @typedef {Api['Operation'] & {nodes: string[], ids: number[]}} Change */
 
 export const isOpen = change => change.state === 'running' || change.state === 'paused'
@@ -11,6 +13,15 @@ export const changes = ({ operations }) => (operations ?? []).filter(o => !o.par
   : { ...o, nodes: o.nodes ?? (o.node ? [o.node] : []), ids: [o.id ?? 0] }))
 
 export const running = state => changes(state).filter(isOpen)
+
+// asOf says how old the changes are, or returns '' if they are current.
+/** @param {import('./feed.js').State} state */
+export const asOf = ({ operationsAt }) => (operationsAt ? `as of ${clock(operationsAt)}` : '')
+
+// superseded returns the unfinished operation that a change has replaced, as the drain that undoes a join does.
+/** @param {import('./feed.js').State} state @param {Change} change */
+export const superseded = ({ operations }, { started, nodes, ids }) => operations?.find(o => o.state === 'canceled' && o.ended === started
+  && !ids.includes(o.id ?? 0) && (o.nodes ?? [o.node]).some(name => nodes.includes(name ?? '')))
 
 /** @param {Change} change */
 export const left = change => Math.min(change.copies_total, change.progress?.copies_left ?? 0)

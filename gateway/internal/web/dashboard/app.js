@@ -1,13 +1,13 @@
 // The page: what the viewer has selected, and how state and selection are drawn.
 
-import { changing, left, running } from './account.js'
+import { asOf, changing, left, running } from './account.js'
 import { heavyPartitions, loadRatio, times, UNEVEN } from './balance.js'
 import { busy } from './busy.js'
 import { events, operations, present } from './changes.js'
 import { chart } from './chart.js'
 import { addNode, followDev, handy, traffic } from './dev.js'
 import { fill, h } from './dom.js'
-import { call, claimAddress, heavyNow, now, silence, stale, start, state } from './feed.js'
+import { call, claimAddress, DATED, heavyNow, now, silence, stale, start, state } from './feed.js'
 import { hour } from './hour.js'
 import { freeName, joinForm } from './join.js'
 import { keys, route as routeKeys } from './keys.js'
@@ -15,6 +15,7 @@ import { answer, spoken } from './lookup.js'
 import { members } from './members.js'
 import { extraRoom } from './names.js'
 import { figures, nodes } from './nodes.js'
+import { orderFailure } from './outage.js'
 import { bar, button, focusOn, zoneOf } from './parts.js'
 import { locate } from './place.js'
 import { begin, newPlan, planForm } from './plan.js'
@@ -27,8 +28,8 @@ import { route as routeUsage, usage } from './usage.js'
 const element = id => /** @type {HTMLElement} */ (document.getElementById(id))
 const input = id => /** @type {HTMLInputElement} */ (element(id))
 const views = { nodes: 'Nodes', activity: 'Activity', keys: 'Keys', space: 'Space' }
-/** @type {{tab: string, node: string, partition: number, point: {node?: string, partition?: number, modulo?: boolean}?, key: string, modulo: boolean, form: any, all: boolean, error: string}} */
-const view = { tab: 'nodes', node: '', partition: -1, point: null, key: '', modulo: false, form: null, all: false, error: '' }
+/** @type {{tab: string, node: string, partition: number, point: {node?: string, partition?: number, modulo?: boolean}?, key: string, modulo: boolean, form: any, all: boolean, error: string, errorIn: string}} */
+const view = { tab: 'nodes', node: '', partition: -1, point: null, key: '', modulo: false, form: null, all: false, error: '', errorIn: '' }
 
 let asked = 0
 const paint = () => { asked ||= requestAnimationFrame(() => { asked = 0; draw() }) }
@@ -83,7 +84,7 @@ async function confirm() {
   const { form } = view, starting = begin(form)
   paint()
   const started = await starting
-  if (view.form !== form) return set({ error: form.failure }) // the viewer has gone to another view
+  if (view.form !== form) return set({ error: form.failure, errorIn: 'panel' }) // the viewer has gone to another view
   if (!started) return paint()
   set({ form: null })
   rests = pointer
@@ -91,10 +92,13 @@ async function confirm() {
   showChange()
 }
 
-const attempt = request => request.then(() => set({ error: '' }), e => set({ error: e.message }))
+// attempt shows why an order has failed, in the card that has its button.
+const attempt = (request, errorIn = 'panel') => request.then(() => set({ error: '' }), e => set({ error: orderFailure(e), errorIn }))
+const failureIn = card => view.error && view.errorIn === card
+  && h('p', { key: 'error', class: 'error', role: 'alert' }, view.error, ' ', button('Dismiss', () => set({ error: '' })))
 const add = () => (state.cluster?.dev ? attempt(addNode().then(showChange)) : openForm({ name: freeName(), address: '' }))
-const change = ({ ids }, verb) => attempt(Promise.all(ids.map(id => call('POST', `v1/operations/${id}/${verb}`))))
-const pauseAll = paused => attempt(call('PUT', 'v1/cluster/rebalance', { ...(state.rebalance?.chosen ?? state.rebalance?.settings), paused }))
+const changeIn = card => ({ ids }, verb) => attempt(Promise.all(ids.map(id => call('POST', `v1/operations/${id}/${verb}`))), card)
+const pauseAll = paused => attempt(call('PUT', 'v1/cluster/rebalance', { ...(state.rebalance?.chosen ?? state.rebalance?.settings), paused }), 'change')
 
 // --- What is drawn
 
@@ -102,30 +106,31 @@ const tones = { healthy: 'good', degraded: 'warn', partial: 'bad', forming: 'war
 
 function draw() {
   const old = stale(), told = story(state, now(), old), compared = !told.tone && compare(state, now())
-  const health = old ? 'no answer' : state.cluster?.health ?? 'connecting'
-  document.documentElement.classList.toggle('stale', old)
+  const dated = old || state.heard > 0 && silence() > DATED
+  const health = old ? 'no answer' : !dated && state.cluster?.health || 'connecting'
+  document.documentElement.classList.toggle('stale', dated)
   document.documentElement.classList.toggle('locked', Boolean(state.locked))
   document.documentElement.style.setProperty('--long', String(extraRoom(state.table?.nodes ?? [])))
   document.title = state.cluster?.cluster_name ? `${state.cluster.cluster_name} · ${health}` : 'Kring'
   fill(element('status'), state.cluster?.cluster_name && h('span', { class: 'cluster' }, state.cluster.cluster_name), h('span', { class: `pill ${old ? 'bad' : tones[health] ?? ''}` }, health),
     modes().map(text => h('span', { class: 'pill' }, text)))
-  fill(element('live'), state.heard > 0 && (old ? `as of ${clock(state.at)}` : 'live'))
+  fill(element('live'), state.heard > 0 && (dated ? `as of ${clock(state.at)}` : 'live'))
   fill(element('account'), account(() => openForm({ signIn: true }, '#token')))
   const others = old ? (state.members?.gateways ?? []).map(g => g.address).filter(a => a && a !== location.host) : []
   fill(element('story'),
     h('div', { class: `told ${told.tone ?? ''}` }, h('h1', {}, told.title),
       h('p', {}, told.text, others.length > 0 && [' Other gateways: ', others.map(a => [h('a', { key: a, href: `${location.protocol}//${a}/` }, a), ' '])]),
-      !old && explanations(state.cluster)),
+      !dated && explanations(state.cluster)),
     compared && comparison(compared))
   if (element('spoken').textContent !== told.title) element('spoken').textContent = told.title // only what is new is read out
   drawRing(compared)
   fill(element('handy'), phone.matches && handy(view.node, attempt))
-  fill(element('change'), state.table && present({ change, pauseAll }))
+  fill(element('change'), state.table && present({ change: changeIn('change'), pauseAll }), failureIn('change'))
   fill(element('traffic'), traffic(attempt))
   drawChart()
   fill(element('tabs'), Object.entries(views).map(([id, name]) => h('a', { key: id, href: `#/${id}`, 'aria-current': view.tab === id && !view.form ? 'page' : undefined }, name)))
   element('panel').inert = element('change').inert = old && !state.locked
-  fill(element('panel'), view.error && h('p', { key: 'error', class: 'error', role: 'alert' }, view.error, ' ', button('Dismiss', () => set({ error: '' }))), panel())
+  fill(element('panel'), failureIn('panel'), panel())
 }
 
 const phone = matchMedia('(max-width: 640px)')
@@ -176,7 +181,7 @@ function panel() {
   if (form?.signIn) return signInForm(closeForm)
   if (form?.kind) return planForm(form, { close: closeForm, confirm, changed: paint })
   if (form) return joinForm(form, { close: closeForm, change: changeForm })
-  if (tab === 'activity') return [hour(), operations({ change }), busy({ changed: paint, point: lookUp }), events()]
+  if (tab === 'activity') return [hour(), operations({ change: changeIn('panel') }), busy({ changed: paint, point: lookUp }), events()]
   if (tab === 'keys') return keys({ changed: paint, point: lookUp })
   if (tab === 'space') return usage({ changed: paint })
   return [
@@ -216,7 +221,7 @@ function hubOf(table) {
   const stopped = stoppedOf(state).length
   if (stopped) return { title: number(stopped), lines: ['cannot serve', `of ${number(table.size)}`], bad: true }
   const c = running(state).find(one => one.copies_total), done = c?.progress?.percent ?? 0
-  return c ? { title: `${done}%`, lines: ['of the data', `${number(c.copies_total - left(c))} of ${number(c.copies_total)} copies`], part: done / 100 } : hubAtRest(table)
+  return c ? { title: `${done}%`, lines: [asOf(state) || 'of the data', `${number(c.copies_total - left(c))} of ${number(c.copies_total)} copies`], part: done / 100 } : hubAtRest(table)
 }
 
 let news = {} // what has changed since the ring was drawn last

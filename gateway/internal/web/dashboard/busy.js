@@ -10,8 +10,8 @@ const MOST = 5
 
 const NONE = { clients: [], prefixes: [], keys: [], partitions: [], silent_nodes: [] }
 
-/** @type {Api['Busy'] & {problem: string, heard: boolean, asking: boolean, asked: number}} */
-const known = { ...NONE, problem: '', heard: false, asking: false, asked: -Infinity }
+/** @type {Api['Busy'] & {problem: string, heard: number, asking: boolean, asked: number}} */
+const known = { ...NONE, problem: '', heard: 0, asking: false, asked: -Infinity }
 
 async function ask(changed) {
   known.asking = true
@@ -19,7 +19,7 @@ async function ask(changed) {
   try {
     Object.assign(known, NONE, await call('GET', 'v1/cluster/busy'), { problem: '' })
   } catch (e) { Object.assign(known, NONE, { problem: e.message }) }
-  known.heard = true
+  known.heard = performance.now()
   known.asking = false
   changed()
 }
@@ -34,6 +34,7 @@ const list = (title, rows) => rows.length > 0 && [h('h3', { key: title }, title)
 
 // busy lists who and what causes the load. point shows a key on the ring.
 export function busy({ changed, point }) {
+  if (performance.now() - known.heard > 2 * EVERY) Object.assign(known, NONE, { heard: 0 }) // these rates are no longer the present ones
   if (!known.asking && performance.now() - known.asked > EVERY) ask(changed)
   /** @param {Api['BusyKey']} k */
   const name = k => (k.key ? button(nameOf(k), () => point(k.key), { class: 'name', title: nameOf(k) }) : h('span', {}, nameOf(k)))

@@ -4,6 +4,7 @@ import { changes } from './account.js'
 import { h } from './dom.js'
 import { state } from './feed.js'
 import { briefOf } from './names.js'
+import { nounOf } from './story.js'
 import { clock, count, latency, short } from './text.js'
 
 const WINDOW = { least: 6e4, most: 18e4 } // ms; it grows with the figures
@@ -29,15 +30,17 @@ function marks(from, to) {
     ...history.filter((p, i) => p.hot && history[i - 1]?.known && !history[i - 1].hot).map(p => mark(p.at, 'hot partitions', 'warn')),
     // Of the events about rebalancing, only those for heavy partitions have a count.
     ...events.filter(e => e.type === 'rebalance' && e.count).map(e => mark(e.time, 'rebalancing', 'good')),
-    ...all.filter(c => c.kind in begun).map(c => mark(c.started, sentence(c, begun[c.kind]), 'plain')),
+    ...all.filter(c => c.kind in begun && c.state !== 'canceled').map(c => mark(c.started, sentence(c, begun[c.kind]), 'plain')),
+    ...all.filter(c => c.state === 'canceled').map(c => mark(c.ended, `${nounOf(c)} undone`, 'plain')),
     ...all.filter(c => c.state === 'done').map(c => mark(c.ended, c.kind in finished ? sentence(c, finished[c.kind]) : 'moves done', 'good')),
   ].filter(m => m.at >= from && m.at <= to).sort((a, b) => a.at - b.at).slice(-40)
 }
 
 // The page has a point for each second that it has seen. For the time before, the gateway has one for every 10 s.
 function points(from) {
-  const seconds = state.history.filter(p => p.known && p.at >= from), first = seconds[0]?.at ?? Infinity
-  return [...state.hour.filter(p => p.at >= from && p.at < first).map(p => ({ ...p, gap: GAP.hour })), ...seconds.map(p => ({ ...p, gap: GAP.second }))]
+  const seconds = state.history.map((p, i, all) => ({ ...p, gap: all[i + 1]?.known ? GAP.second : 0 })).filter(p => p.known && p.at >= from)
+  const first = seconds[0]?.at ?? Infinity
+  return [...state.hour.filter(p => p.at >= from && p.at < first).map(p => ({ ...p, gap: GAP.hour })), ...seconds]
 }
 
 // roundUp returns 1, 2 or 5 times a power of ten.

@@ -16,11 +16,18 @@ const SAMPLED = 20 // s after a change of the traffic, by which the leader has a
 export const dev = { known: null, added: '', busy: false }
 
 let changed = () => {}
+/** @type {string[]?} */
+let nodesBefore = null // of an order to add a node whose outcome is unknown
 
 async function ask() {
   const before = JSON.stringify(dev.known)
   dev.known = state.cluster?.dev && !state.locked ? await call('GET', 'v1/dev').catch(() => null) : null
-  if (JSON.stringify(dev.known) !== before) changed()
+  const added = Object.keys(dev.known?.running ?? {}).find(name => nodesBefore && !nodesBefore.includes(name))
+  if (added) {
+    dev.added = added
+    nodesBefore = null
+  }
+  if (added || JSON.stringify(dev.known) !== before) changed()
 }
 
 // followDev keeps dev current while the page is visible.
@@ -45,8 +52,20 @@ async function order(method, path) {
   }
 }
 
+// addNode first asks what became of an order without an answer, because a second one would add a second node.
 export async function addNode() {
-  dev.added = (await order('POST', 'nodes'))?.node ?? dev.added
+  if (nodesBefore) {
+    await ask()
+    if (!nodesBefore) return
+    if (!dev.known) throw Object.assign(new Error('kring dev does not answer.'), { outcome: 'unknown' })
+  }
+  const before = dev.known && Object.keys(dev.known.running)
+  try {
+    dev.added = (await order('POST', 'nodes'))?.node ?? dev.added
+  } catch (e) {
+    if (e.outcome === 'unknown') nodesBefore = before
+    throw e
+  }
   changed()
 }
 
@@ -106,7 +125,7 @@ export function traffic(attempt) {
   const t = dev.known.traffic, on = t.phase === 'loading' || t.phase === 'running', size = `${Math.round(t.keys * t.value_bytes / 1e6)} MB`
   const unread = t.acknowledged - t.checked
   const doing = { off: 'Loads about 100 MB, then reads and writes, and checks every write.', loading: `Loading ${size}`,
-    running: `${number(t.rate)} requests/s on ${size}. Each write is read back.`, checking: 'Reading every key a last time',
+    running: `Up to ${number(t.rate)} requests/s on ${size}. Each write is read back.`, checking: 'Reading every key a last time',
     stopped: unread ? `Stopped. ${count(unread, 'more write')} could not be read back.` : 'Stopped.' }[t.phase]
   return [h('div', { class: 'traffic' },
     h('div', {}, h('p', { id: 'counts' }, t.phase === 'off' ? 'Sample traffic' : [h('b', { class: t.failed ? 'bad' : 'good' }, `${number(t.failed)} failed`), ', ',

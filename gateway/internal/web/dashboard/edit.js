@@ -1,7 +1,8 @@
 // The forms that create, change and delete a key. Each write has the condition that the key is as the viewer has seen it.
 
 import { h } from './dom.js'
-import { call } from './feed.js'
+import { call, randomID } from './feed.js'
+import { lookUp } from './key.js'
 import { reasonOf } from './outage.js'
 import { button, literal } from './parts.js'
 import { count } from './text.js'
@@ -11,7 +12,9 @@ const CHANGED = 'the key has changed since you opened it.'
 
 /**
  * @typedef {{name: string, text: string, base64?: string, stored?: string}} Attribute  stored is the name that it had
- * @typedef {{busy?: boolean, error?: string, conflict?: boolean}} Progress  while it is busy, a form takes no input
+ * @typedef {{typed: string, line: Api['BatchLine'], key: string}} Request  typed is the form's line as JSON; key is the Idempotency-Key
+ * @typedef {{busy?: boolean, error?: string, conflict?: boolean, pending?: Request[]}} Progress  while it is busy, a form takes no
+ *   input. pending has its requests with an unknown outcome, oldest first
  * @typedef {Progress & {name: string, text: string | undefined, type: string, ttl: string, attributes: Attribute[]}} Draft
  */
 
@@ -47,23 +50,45 @@ function attributesOf({ type, attributes }) {
     meta_base64: Object.fromEntries(given.flatMap(a => (a.base64 ? [[a.name, a.base64]] : []))) }
 }
 
+/** @param {Api['BatchLine'] | Api['Key']} k */
+const contentOf = k => JSON.stringify([k.value ?? k.value_base64, k.content_type || '',
+  ...[k.meta, k.meta_base64].map(meta => Object.entries(meta ?? {}).map(([name, text]) => [name.toLowerCase(), text]).sort())])
+
+// requestFor returns the request for a line. If it repeats the last pending one, the same Idempotency-Key fetches that one's answer.
+// If the viewer has edited the value further, and the stored one is that of a pending request, the line builds on that version.
+/** @param {Api['BatchLine']} line @param {Request[]} pending @returns {Promise<Request>} */
+async function requestFor(line, pending) {
+  const typed = JSON.stringify(line), last = pending.at(-1)
+  if (last?.typed === typed) return last
+  const edits = pending.filter(r => !r.line.op && r.line.if_version)
+  const stored = line.if_version && edits.length ? await lookUp(line, true) : undefined
+  const isOwn = stored && edits.some(r => contentOf(r.line) === contentOf(stored))
+  return { typed, line: isOwn ? { ...line, if_version: stored.version } : line, key: randomID() }
+}
+
 // write sends the line that makeLine returns. conflict is the error if its condition fails. The key is then read again, because it
 // may also have gone.
 /** @param {Progress} form @param {() => Api['BatchLine']} makeLine */
 async function write(form, controls, conflict, makeLine) {
-  const { changed, done, reread } = controls
+  const { changed, done, reread } = controls, pending = form.pending ??= []
   if (form.busy) return
   Object.assign(form, { busy: true, error: '' })
   changed()
+  let request
   try {
+    request = await requestFor(makeLine(), pending)
     /** @type {Api['BatchAnswer']} */
-    const { error, code, outcome } = await call('POST', 'v1/batch', makeLine())
+    const { error, code, outcome } = await call('POST', 'v1/batch', request.line, { 'Idempotency-Key': request.key })
     form.conflict ||= code === 'precondition_failed'
     if (code === 'precondition_failed' || code === 'not_found') await reread?.()
-    if (code === 'precondition_failed') throw new Error(conflict)
-    if (error) throw new Error(reasonOf({ code, message: error }) + (outcome === 'unknown' ? ' The change may have been made.' : ''))
+    if (error) throw Object.assign(new Error(error), { code, outcome })
   } catch (e) {
-    Object.assign(form, { busy: false, error: reasonOf(e) })
+    if (request && e.outcome === 'unknown' && request !== pending.at(-1)) pending.push(request)
+    const isConflict = e.code === 'precondition_failed'
+    form.busy = false
+    form.error = !pending.length ? isConflict ? conflict : reasonOf(e)
+      : isConflict ? 'This request was refused, because the key has changed. Your earlier request may have made that change.'
+      : `${reasonOf(e)} The change may have been made. It is safe to try again.`
     return changed()
   }
   done()

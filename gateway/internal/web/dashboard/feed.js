@@ -2,6 +2,7 @@
 // Lists are bounded, and the partition map is changed in place: a page may stay open for weeks.
 
 export const STALE = 2500 // ms of silence, after which the page says that its data is old: the gateway sends something every second
+export const DATED = 5000 // ms, after which the state is old although the gateway answers: a round of its calls takes up to 3 s
 const RETRY = 1000        // ms before a stream that the browser has given up is opened again
 const REOPEN = 12000      // ms of silence before a stream is replaced that did not end
 const ANSWER = 15000      // ms for the answer to a call: more than the gateway's own timeouts, whose errors name the cause
@@ -14,6 +15,7 @@ const NONE = []
  *   sidelined: Set<number>}} Table
  * @typedef {{at: number, known?: boolean, requests: number, errors: number, p99: number, moving: number, hot?: boolean}} Point
  * @typedef {{table: Table?, cluster: Api['Cluster']?, members: Api['Members']?, rebalance: Api['Rebalance']?, operations: Api['Operation'][]?,
+ *   operationsAt: number,
  *   events: (Api['Event'] & {steps?: number, from?: string})[], history: Point[], hour: Point[],
  *   heard: number, alive: number, lost: boolean, at: number, locked: string, answered: boolean,
  *   access: {name: string, readable: import('./key.js').Name[]}?}} State
@@ -23,13 +25,14 @@ const NONE = []
 export const state = {
   table: null,      // {version, replicas, size, nodes, primary, copies, joining, held, sidelined}: see take.table
   cluster: null, members: null, rebalance: null, operations: null, // as in the REST calls of those names; null: unknown
+  operationsAt: 0,  // when operations was last known, by the gateway's clock; 0: it is current
   events: [],       // newest last; consecutive single steps are one entry
   history: [],      // of each second: {at, known, requests, errors, p99, moving}
   hour: [],         // of each 10 s in the last hour: {at, requests, errors, p99, moving}
-  heard: 0,         // performance.now() of the last news; 0: none yet
+  heard: 0,         // performance.now() when the gateway last sent its state; 0: never
   alive: 0,         // performance.now() when the gateway last sent anything
   lost: false,      // the stream broke, and the gateway refused another
-  at: 0,            // when that was, by the gateway's clock
+  at: 0,            // the time of that state, by the gateway's clock
   locked: '',       // why the gateway refuses the token, or wants one; '': it does not
   answered: false,  // the gateway has answered without asking for a token, or has failed to answer
   access: null,     // the token's name, and the prefixes that it may read; null: the cluster has no tokens
@@ -41,7 +44,7 @@ export const silence = () => performance.now() - state.heard
 export const stale = () => state.heard > 0 && (state.lost || performance.now() - state.alive > STALE)
 export const now = () => state.at + silence() // by the gateway's clock: the viewer's may be wrong
 
-// knownClients returns the figures about clients, or null: no coordinator answers, or the leader is too new.
+// knownClients returns the figures about clients, or null: no coordinator answers, the leader is too new, or no gateway has reported.
 export const knownClients = () => (state.rebalance?.clients.unknown ? null : state.rebalance?.clients ?? null)
 
 // heavyNow has the partitions that are hot or large now. The planner remembers a hot one for a while after it has cooled.
@@ -78,8 +81,11 @@ const take = {
   },
   now({ time, ...parts }) {
     if (isAnother(parts.cluster?.cluster_id)) return startOver(true)
-    Object.assign(state, parts)
-    state.at = Date.parse(time)
+    if ('operations' in parts) { // the last known ones stay, and can still be paused or undone
+      state.operationsAt = parts.operations || !state.operations ? 0 : state.operationsAt || state.at
+      parts.operations ??= state.operations
+    }
+    Object.assign(state, parts, { at: Date.parse(time), heard: performance.now() })
     const c = knownClients()
     state.history.push({ at: state.at, known: Boolean(c), requests: c?.requests_per_second ?? 0,
       errors: Math.ceil(c?.errors_per_second ?? 0), p99: c?.p99_us ?? 0,
@@ -93,7 +99,11 @@ const take = {
     if (table) tally(table)
     changed({ table: sidelined() !== before })
   },
-  history({ points }) { state.hour = points.map(([at, requests, errors, p99, moving]) => ({ at: at * 1000, requests, errors, p99, moving })) },
+  // A gateway that has restarted has forgotten the earlier points.
+  history({ points }) {
+    const sent = points.map(([at, requests, errors, p99, moving]) => ({ at: at * 1000, requests, errors, p99, moving }))
+    state.hour = [...state.hour.filter(p => p.at < sent[0].at), ...sent]
+  },
   happened(event) {
     // Coordinators that were restored from a backup send their events again, and reuse the IDs of later ones.
     while ((state.events.at(-1)?.id ?? -1) >= event.id) state.events.pop()
@@ -266,7 +276,6 @@ function hear(block) {
     renewSignIn()
     return startOver()
   }
-  if (event !== 'access') state.heard = performance.now()
   try {
     take[event](JSON.parse(data))
   } catch (e) { reportError(e) } // open would take it for a broken connection
@@ -307,10 +316,11 @@ export async function watch(query, signal, news) {
   return 'ended'
 }
 
-// call sends a request. An error has the gateway's own words, its code, and the plan of a refused preview.
+// call sends a request. An error has the gateway's own words, its code, and the plan of a refused preview. Its outcome is
+// 'unknown' if the request may have made a change: only the gateway's own refusal rules that out, and not a proxy's error.
 export async function call(method, path, body, headers) {
-  const unanswered = () => new Error((stale() || state.lost ? 'This gateway does not answer.' : 'The request got no answer.')
-    + (method === 'GET' || path.endsWith('dry_run=true') ? '' : ' It may have made the change: look before you try again.'))
+  const unknown = method === 'GET' || path.endsWith('dry_run=true') ? 'none' : 'unknown'
+  const unanswered = () => Object.assign(new Error(stale() ? 'This gateway does not answer.' : 'The request got no answer.'), { outcome: unknown })
   let answer
   try {
     answer = await request(path, {
@@ -320,7 +330,8 @@ export async function call(method, path, body, headers) {
     throw state.locked ? new Error(state.locked) : unanswered()
   }
   const content = await answer.json().catch(() => ({ broken: true }))
-  if (answer.ok && answer.status !== 204 && content.broken) throw unanswered()
-  if (!answer.ok) throw Object.assign(new Error(content.detail ?? `${answer.status} ${answer.statusText}`), { code: content.code, plan: content.plan })
-  return content
+  if (content.broken && answer.status !== 204 && (answer.ok || answer.status >= 500)) throw unanswered()
+  if (answer.ok) return content
+  const { detail = `${answer.status} ${answer.statusText}`, code, plan, outcome = answer.status < 500 ? 'none' : unknown } = content
+  throw Object.assign(new Error(detail), { code, plan, outcome })
 }

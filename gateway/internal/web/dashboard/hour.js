@@ -2,9 +2,10 @@
 
 import { h } from './dom.js'
 import { state } from './feed.js'
+import { silentGateways, starts } from './members.js'
 import { bytes, clock, latency, short } from './text.js'
 
-const HOUR = 36e5, GAP = 3e4 // ms; where figures are missing for longer, the line has a gap
+const HOUR = 36e5, GAP = 15e3 // ms; where figures are missing for longer, the line has a gap
 const WIDTH = 360, HEIGHT = 30
 
 // line draws the values of one kind, newest at the right.
@@ -19,10 +20,13 @@ export function hour() {
   if (points.length < 2) return null
   const row = (name, kind, text) => {
     const top = Math.max(...points.map(p => p[kind]))
-    return h('div', {}, h('dt', {}, name), h('dd', {}, line(points, kind, top || 1), h('span', {}, top ? `up to ${text(top)}` : 'none')))
+    return h('div', {}, h('dt', {}, name), h('dd', {}, line(points, kind, top || 1), h('span', {}, top ? `up to ${text(top)}` : 'none seen')))
   }
   const first = Math.max(points[0].at, points[points.length - 1].at - HOUR)
+  const hasGaps = points.some((p, i) => (points[i + 1]?.at ?? state.at) - p.at > GAP) || silentGateways().length > 0
+    || starts().some(s => s.role === 'gateway' && s.at > first)
   return h('section', { class: 'card hour' }, h('header', {}, h('h2', {}, 'Last hour'), h('span', { class: 'muted' }, `since ${clock(first)}`)),
     h('dl', {}, row('Requests', 'requests', n => `${short(n)}/s`), row('Errors', 'errors', n => `${short(n)}/s`), row('Latency, p99', 'p99', latency),
-      row('Moves', 'moving', n => `${bytes(n)}/s`)))
+      row('Moves', 'moving', n => `${bytes(n)}/s`)),
+    hasGaps && h('p', { class: 'foot muted' }, 'A part of this time was not measured, so more requests may have failed.'))
 }

@@ -9,7 +9,7 @@ const hasRequests = p => Boolean(p && (p.requests_per_second || p.failed))
 
 /** @param {Api['ClientPeriod']} p */
 const figures = p => [`${p.requests_per_second > 0 && p.requests_per_second < 1 ? '<1' : short(p.requests_per_second)}/s`, p.p99_us && `, p99 ${latency(p.p99_us)}`, ', ',
-  h('span', { class: p.failed > 0 && 'failed-requests', title: p.partial && 'Only a part of this time was measured' }, `${number(p.failed)}${p.partial ? ' or more' : ''} failed`)]
+  h('span', { class: p.failed > 0 && 'failed-requests', title: p.partial && 'Some requests of this time were not measured' }, `${number(p.failed)}${p.partial ? ' or more' : ''} failed`)]
   .filter(Boolean)
 
 // hasImpact reports whether clients are known to have sent requests around a change.

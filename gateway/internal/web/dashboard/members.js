@@ -8,6 +8,12 @@ import { count, span } from './text.js'
 
 const MOST = 12 // shown; those that do not respond come first
 
+export const silentGateways = () => (state.members?.gateways ?? []).filter(g => g.silent).map(g => g.id)
+
+// starts lists the last start of each coordinator and gateway.
+export const starts = () => Object.entries({ coordinator: state.members?.coordinators, gateway: state.members?.gateways })
+  .flatMap(([role, all]) => (all ?? []).flatMap(m => (m.started ? [{ role, id: m.id, at: Date.parse(m.started) }] : [])))
+
 export function members() {
   const coordinators = state.members?.coordinators ?? [], gateways = state.members?.gateways ?? [] // null without a coordinator
   const all = [

@@ -101,7 +101,7 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
     open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: columns.length + Number(Boolean(dev.known)) }, details(n), actions(n, act)))]
   }
   return h('section', { key: 'nodes', class: 'card nodes' },
-    h('header', {}, h('h2', {}, count(sorted.length, 'node')), h('span', { class: 'grow' }),
+    h('header', {}, h('h2', {}, state.members ? count(sorted.length, 'node') : 'Nodes are not known'), h('span', { class: 'grow' }),
       sorted.length > FEW && button(all ? 'Show fewer' : `Show all ${sorted.length}`, more), button('Add a node', add, { class: 'main', disabled: dev.busy })),
     h('table', { class: dev.known ? 'acts' : '' }, h('thead', {}, h('tr', {}, columns.map(([name, classes]) => h('th', { scope: 'col', class: classes }, name)),
       dev.known && h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))),

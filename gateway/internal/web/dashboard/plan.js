@@ -2,7 +2,8 @@
 
 import { running } from './account.js'
 import { h } from './dom.js'
-import { call, state } from './feed.js'
+import { call, randomID, state } from './feed.js'
+import { orderFailure } from './outage.js'
 import { button, dot } from './parts.js'
 import { bytes, count, number, span } from './text.js'
 
@@ -13,9 +14,6 @@ const kinds = {
   set_weight: { title: n => `Set the weight of ${n}`, text: () => '100 is the normal share, 200 is twice as much.' },
 }
 
-// A lost answer does not start an operation twice: the same form sends the same key.
-const newKey = () => [...crypto.getRandomValues(new Uint8Array(16))].map(b => b.toString(16).padStart(2, '0')).join('')
-
 const RENEW = 5000 // ms between two dry runs while the members stay the same: load and moves change the figures too
 const MAX_WEIGHT = 10_000
 
@@ -24,7 +22,8 @@ const MAX_WEIGHT = 10_000
  * @property {string} kind
  * @property {string} node
  * @property {string} weight   as typed
- * @property {string} key      see newKey
+ * @property {string} key      the Idempotency-Key, by which a repeated request starts no second operation
+ * @property {number?} pending a request has an unknown outcome, and its operation would have a higher ID than this
  * @property {boolean} force   the viewer accepts an overload
  * @property {Api['Plan']?} plan
  * @property {string} error    of the dry run
@@ -36,7 +35,7 @@ const MAX_WEIGHT = 10_000
  */
 
 /** @returns {Form} */
-export const newPlan = (kind, { node, weight }) => ({ kind, node, weight: String(weight), key: newKey(), force: false, plan: null, error: '', asked: '', basis: '', due: 0, busy: false, failure: '' })
+export const newPlan = (kind, { node, weight }) => ({ kind, node, weight: String(weight), key: randomID(), pending: null, force: false, plan: null, error: '', asked: '', basis: '', due: 0, busy: false, failure: '' })
 
 /** @param {Form} form */
 const body = form => ({ kind: form.kind, node: form.node, ...(form.kind === 'set_weight' && { weight: Number(form.weight) }) })
@@ -79,19 +78,33 @@ function surprises(seen, plan) {
 const start = (form, retries = 2) => call('POST', `v1/operations${form.force ? '?force=true' : ''}`, body(form), { 'Idempotency-Key': form.key })
   .catch(e => (e.code === 'outcome_unknown' && retries > 0 ? start(form, retries - 1).catch(() => Promise.reject(e)) : Promise.reject(e)))
 
+// hasStarted reports whether the operation of a request with an unknown outcome is among these.
+/** @param {Form} form @param {Api['Operation'][]?} operations */
+const hasStarted = (form, operations) => Boolean(operations?.some(o => form.pending !== null && (o.id ?? 0) > form.pending
+  && Object.entries(body(form)).every(([name, value]) => o[name] === value)))
+
 // begin starts the operation if its preview still holds, and reports whether it has. The page learns of changes a second late.
+// After an unknown outcome, it first asks what became of that request, because the preview of a running operation is another.
 /** @param {Form} form */
 export async function begin(form) {
-  const seen = form.plan
+  const seen = form.plan, isRepeat = form.pending !== null, stopped = isRepeat ? 'The request was not repeated' : 'Nothing was started'
+  // The IDs of operations and the versions of the partition map are positions in the same log.
+  const newestID = state.operations ? Math.max(0, ...state.operations.map(o => o.id ?? 0)) : state.table?.version ?? 0
   Object.assign(form, { busy: true, failure: '' })
   try {
+    if (isRepeat && (hasStarted(form, state.operations) || hasStarted(form, (await call('GET', 'v1/operations')).operations))) return true
     await preview(form)
-    if (form.error || !form.plan || !seen) throw new Error('Nothing was started.')
-    if (surprises(seen, form.plan)) throw new Error('Nothing was started: the cluster has changed. Check the new preview, and confirm again.')
+    if (form.error || !form.plan || !seen) throw new Error(`${stopped}.`)
+    if (surprises(seen, form.plan)) throw new Error(`${stopped}: the cluster has changed. Check the new preview, and confirm again.`)
     await start(form)
-  } catch (e) { form.failure = e.message }
-  form.busy = false
-  return !form.failure
+    return true
+  } catch (e) {
+    if (e.outcome === 'unknown') form.pending ??= newestID
+    form.failure = orderFailure({ code: e.code, message: e.message, outcome: form.pending === null ? 'none' : 'unknown' })
+    return false
+  } finally {
+    form.busy = false
+  }
 }
 
 const resources = { cpu_percent: 'CPU', disk_percent: 'Disk time', space_percent: 'Space' }
@@ -122,20 +135,24 @@ const figures = plan => [
 // planForm shows a form, and keeps its preview current. changed is called when the form has changed.
 /** @param {Form} form */
 export function planForm(form, { changed, close, confirm }) {
+  if (!form.busy && hasStarted(form, state.operations)) confirm()
   const { title, text } = kinds[form.kind], { busy } = form, invalid = inputError(form), basis = basisOf(form)
-  if (!invalid && !busy && (form.asked !== basis || performance.now() > form.due)) preview(form).then(changed)
-  const isCurrent = !invalid && form.basis === basis, plan = isCurrent || busy ? form.plan : null, error = invalid || isCurrent && form.error
-  const typeWeight = e => { Object.assign(form, { weight: e.target.value, key: newKey(), failure: '' }); changed() }
+  const isPending = form.pending !== null, isFixed = busy || isPending // the form stays as it was confirmed
+  if (!invalid && !isFixed && (form.asked !== basis || performance.now() > form.due)) preview(form).then(changed)
+  const isCurrent = !invalid && form.basis === basis, plan = isCurrent || isFixed ? form.plan : null, error = invalid || (isCurrent || isPending) && form.error
+  const isRefused = !plan || Boolean(error || plan.overload && !form.force)
+  const typeWeight = e => { Object.assign(form, { weight: e.target.value, key: randomID(), failure: '' }); changed() }
   return h('section', { class: 'card form', 'aria-labelledby': 'form' },
     h('header', {}, h('h2', { id: 'form', tabindex: -1 }, title(form.node)), button('Close', close, { class: 'quiet', disabled: busy })),
     h('p', { key: 'text' }, text(form.node)),
     form.kind === 'set_weight' && h('p', { key: 'fields', class: 'fields' }, h('label', {}, 'Weight ',
-      h('input', { type: 'number', min: 1, max: MAX_WEIGHT, value: form.weight, readonly: busy, oninput: typeWeight }))),
+      h('input', { type: 'number', min: 1, max: MAX_WEIGHT, value: form.weight, readonly: isFixed, oninput: typeWeight }))),
     plan ? figures(plan) : !error && h('p', { key: 'waiting', class: 'muted' }, 'Calculating what moves'),
     error && h('p', { key: 'error', class: 'error', role: 'alert' }, plan && h('b', {}, 'The change cannot finish: '), error),
     plan?.overload && !error && h('p', { key: 'force' }, h('label', {},
       h('input', { type: 'checkbox', checked: form.force, disabled: busy, onchange: e => { form.force = e.target.checked; changed() } }), ' Start it despite the overload')),
-    form.failure && h('p', { key: 'failure', class: 'error', role: 'alert' }, form.failure),
+    form.failure && h('p', { key: 'failure', class: 'error', role: 'alert' }, form.failure,
+      isPending && ' If you confirm again, the page first checks that.'),
     h('p', { key: 'actions', class: 'actions' }, button('Cancel', close, { disabled: busy }),
-      button(title(form.node), confirm, { class: form.kind === 'remove' ? 'main danger' : 'main', disabled: !plan || Boolean(error || plan.overload && !form.force) || busy })))
+      button(title(form.node), confirm, { class: form.kind === 'remove' ? 'main danger' : 'main', disabled: busy || isRefused && !isPending })))
 }

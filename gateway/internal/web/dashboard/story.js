@@ -1,9 +1,9 @@
 // One sentence that says what is happening, and what it shows about consistent hashing. Functions of the state alone.
 
-import { balancePaused, changes, isOpen, labelOf, left, running } from './account.js'
+import { asOf, balancePaused, changes, isOpen, labelOf, left, running, superseded } from './account.js'
 import { heavyCount, times, UNEVEN } from './balance.js'
 import { inOrder } from './colours.js'
-import { copiesOf } from './feed.js'
+import { copiesOf, DATED } from './feed.js'
 import { zoneOf } from './parts.js'
 import { clock, count, list, number, percent, span } from './text.js'
 
@@ -26,10 +26,12 @@ export function story(state, now, silent) {
   if (silent) return { tone: 'bad', title: 'This gateway does not answer', text: `This is the cluster as of ${clock(state.at)}, ${span(now - state.at)} ago. The page reconnects automatically.` }
   if (!table && cluster?.waiting_for) return { title: 'The cluster is forming', text: `It waits for ${cluster.waiting_for}.` }
   if (!table || !state.at) return { title: 'Connecting', text: 'Waiting for the partition map.' }
+  if (now - state.at > DATED) return { tone: 'warn', title: 'Connecting', text: `This is the cluster as of ${clock(state.at)}.` }
   if (!cluster || cluster.health === 'unknown') return { tone: 'warn', title: 'No coordinator answers',
     text: 'Reads and writes continue while the nodes stay up. This is the last partition map of this gateway; until a coordinator answers, no failed node is replaced.' }
   const known = { ...state, cluster, table }
-  return stopped(known) ?? sidelined(known) ?? lacking(known, now) ?? fenced(known, now) ?? movement(known, now) ?? absent(known) ?? skewed(known) ?? rest(known)
+  return stopped(known) ?? sidelined(known) ?? lacking(known, now) ?? fenced(known, now) ?? unanswered(known)
+    ?? movement(known, now) ?? absent(known) ?? skewed(known) ?? rest(known)
 }
 
 // fenced tells of a cluster that refuses writes.
@@ -112,14 +114,15 @@ function lacking(state, now) {
   const have = `${short === table.size ? 'Every partition has' : `${count(short, 'partition')} ${short > 1 ? 'have' : 'has'}`} ${fewest === most ? fewest : `${fewest} to ${most}`} of ${copies(table.replicas)}.`
   const risk = fewest <= (settings.min_in_sync ?? 1) ? ' One more failure can stop keys.' : ''
   const up = (members?.nodes ?? []).filter(n => n.state === 'up' && n.standing !== 'full').length, moves = !rebalance?.waits_for && rebalance?.moves_left
-  const copying = rebalance?.settings.paused ? 'The missing copies are re-replicated although moves are paused.' : 'Nodes are receiving the missing copies.'
+  const copying = !rebalance ? 'The moves of the missing copies are not known.'
+    : rebalance.settings.paused ? 'The missing copies are re-replicated although moves are paused.' : 'Nodes are receiving the missing copies.'
   if (!down.length) return { tone: 'warn', title: 'Copies are missing. Every key still answers',
     text: `${have}${risk} ${up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: add a node.` : copying}` }
   const [it, returns] = down.length > 1 ? ['they', 'return'] : ['it', 'returns']
   const ago = now - Math.max(...down.map(n => Date.parse(n.report?.state_since ?? ''))), out = settings.out_after_ms
   const next = up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: start ${down.length > 1 ? 'one of them' : down[0].node}, or add a node.`
     : !out || ago < out ? `If ${it} ${returns}${out ? ` within ${span(out - ago)}` : ' soon'}, only recent writes are copied; otherwise other nodes get the missing copies.`
-    : moves ? `The other nodes re-replicate the missing copies: ${number(moves)} to go.` : `No copy moves now: start ${down.length > 1 ? 'one of them' : down[0].node}, or see kring rebalance.`
+    : !rebalance ? copying : moves ? `The other nodes re-replicate the missing copies: ${number(moves)} to go.` : `No copy moves now: start ${down.length > 1 ? 'one of them' : down[0].node}, or see kring rebalance.`
   return { tone: 'warn', title: `${areDown(state)}. Every key still answers`, text: `${have}${risk} ${next}` }
 }
 
@@ -134,18 +137,37 @@ function absent(state) {
 // held says how far a change that is paused or waits has come. A pause starts no moves, but stops none.
 const held = (toMove, moving) => `${copies(toMove)} still to move. ${moving ? `${count(moving, 'move')} in progress still ${moving > 1 ? 'finish' : 'finishes'}. ` : ''}Reads and writes continue.`
 
-/** @param {import('./account.js').Change} change */
-const nounOf = ({ kind }) => nouns[kind] ?? kind
+/** @param {{kind: string}} change */
+export const nounOf = ({ kind }) => nouns[kind] ?? kind
+/** @param {{kind: string}} change @param {string[]} nodes */
+const titleOf = (change, nodes) => `${nounOf(change)}${nodes.length ? ` of ${list(nodes)}` : ''}`
+
+// unanswered tells that the moves or the operations are not known. Each later story would claim that nothing else happens.
+/** @param {Known} state */
+function unanswered(state) {
+  if (state.rebalance && state.operations && !state.operationsAt) return null
+  const [change] = running(state)
+  return { tone: 'warn', title: `${downOf(state).length ? `${areDown(state)}. ` : ''}Moves are not known`,
+    text: `The coordinators have not reported them in time.${change ? ` The ${titleOf(change, change.nodes)} is open${state.operationsAt ? ` ${asOf(state)}` : ''}.` : ''}` }
+}
+
+// undoneBy returns the operation that a change has reversed: itself if it was canceled, or one in the other direction.
+/** @param {Known} state @param {import('./account.js').Change} change */
+function undoneBy(state, change) {
+  const earlier = superseded(state, change)
+  return change.state === 'canceled' ? change : earlier && arrivals.includes(earlier.kind) !== arrivals.includes(change.kind) ? earlier : null
+}
 
 // undone tells of the change that has ended last, if it was undone and its copies have been moving back since.
 /** @param {Known} state */
 function undone(state, now) {
   const ended = c => Date.parse(c.ended ?? ''), moves = state.rebalance?.moves_left
   const [last] = changes(state).filter(c => c.ended).sort((a, b) => ended(b) - ended(a) || (b.id ?? 0) - (a.id ?? 0))
-  if (last?.state !== 'canceled') return null
+  const reversed = last && undoneBy(state, last)
+  if (!reversed) return null
   const settled = ended(last) + UNDONE, since = state.hour.filter(p => p.at > settled)
   if (now > settled && !(moves && since.every(p => p.moving > 0))) return null
-  return { title: `The ${nounOf(last)}${last.nodes.length ? ` of ${list(last.nodes)}` : ''} was undone`,
+  return { title: `The ${titleOf(reversed, last.nodes)} was undone`,
     text: moves ? `${copies(moves)} still to move, to restore the balance.` : 'No copy needs to move back.' }
 }
 
@@ -159,6 +181,8 @@ function movement(state, now) {
     const { nodes, copies_total: total } = change, joins = arrivals.includes(change.kind), one = nodes.length === 1
     const label = { waits: 'waits', paused: 'is paused' }[labelOf(change) ?? '']
     if (label) return { tone: 'warn', title: `${down.length ? `${areDown(state)}. ` : ''}The ${nounOf(change)} ${label}`, text: held(left(change), moving) }
+    const reversed = undoneBy(state, change)
+    if (reversed) return { title: `The ${titleOf(reversed, nodes)} was undone`, text: `${copies(left(change))} still to move back.` }
     const move = `${number(total)} of ${number(all)} copies move`, stay = `The other ${percent(Math.max(0, 1 - total / all))} stay where they are.${down.length ? ` ${areDown(state)}.` : ''}`
     if (!joins && !departures.includes(change.kind)) return { title: `Copies move for the ${nounOf(change)}${one ? ` of ${nodes[0]}` : ''}`, text: `${move}. ${stay}` }
     if (!joins) return { title: `${list(nodes)} ${one ? 'hands its copies' : 'hand their copies'} to the others`,
@@ -207,6 +231,7 @@ export function compare(state, now) {
   if (!table) return null
   const amount = c => (isOpen(c) ? c.copies_total : c.moved?.copies) // the total is only a plan
   const last = changes(state).find(c => [...arrivals, 'drain', 'remove'].includes(c.kind) && amount(c)
+    && !superseded(state, c) // it moves only a part of a whole change
     && (isOpen(c) || c.state === 'done' && now - Date.parse(c.ended ?? '') < 6e5))
   const own = last?.nodes ?? [''], others = inOrder(table.nodes.filter((name, i) => table.held[i] > 0 && !own.includes(name)))
   const joins = !last || arrivals.includes(last.kind), fewer = others.length, more = fewer + own.length

@@ -1,12 +1,12 @@
-// The Space view: keys and bytes for each next part of the name, and the largest keys. It measures only when asked, because
-// that takes the nodes some work.
+// The Space view: keys and bytes for each next part of the name, and the largest keys. It measures only when it is opened or
+// asked to, because that takes the nodes some work.
 
 import { h } from './dom.js'
 import { call } from './feed.js'
 import { parameter } from './key.js'
 import { reasonOf, silenceOf } from './outage.js'
 import { bar, button, focusOn, literal } from './parts.js'
-import { bytes, clock, count, nameOf, number, percent, short } from './text.js'
+import { bytes, clock, count, nameOf, number, percent, short, span } from './text.js'
 
 const PARTS = 50
 
@@ -17,7 +17,7 @@ const space = { prefix: { key: '' }, typed: '', due: true, usage: null, at: 0, e
 /** @param {URLSearchParams} query */
 export function route(query) {
   const encoded = query.get('prefix_base64'), prefix = encoded ? { key_base64: encoded } : { key: query.get('prefix') ?? '' }
-  if (address(prefix) !== address(space.prefix)) Object.assign(space, { prefix, typed: prefix.key ?? '', due: true, usage: null })
+  Object.assign(space, { prefix, typed: prefix.key ?? '', due: true, usage: null })
 }
 
 /** @param {import('./key.js').Name} prefix */
@@ -74,7 +74,7 @@ const largestTable = u => h('table', { key: 'largest', 'aria-label': 'Largest ke
     h('th', { scope: 'row' }, h('a', { class: 'name', href: `#/keys?${parameter('key', k)}` }, nameOf(k))), h('td', {}, bytes(k.bytes))))))
 
 /** @param {Api['Usage']} u */
-const notes = u => [`Keys and values of one copy, before compression, at ${clock(space.at)}.`,
+const notes = u => ['Keys and values of one copy, before compression.',
   (u.total.estimate || u.other.estimate) && '~ marks an estimate.',
   u.keys_read < u.total.keys && `The nodes have read ${percent(u.keys_read / u.total.keys)} of the keys, so a large key may be missing.`,
   u.limited && 'Only keys that your token may read are counted.'].filter(Boolean).join(' ')
@@ -96,6 +96,7 @@ export function usage({ changed }) {
     h('h2', { key: 'title', id: 'measured', tabindex: -1 }, space.prefix.key === '' ? 'All keys' : h('span', { class: 'name' }, nameOf(space.prefix))),
     space.prefix.key !== '' && h('p', { key: 'above', class: 'actions' }, 'Up to:',
       above().map(key => h('a', { key, class: key && 'name', href: address({ key }), onclick: () => focusOn('#measured') }, key ? nameOf({ key }) : 'all keys'))),
+    u && h('p', { key: 'age', class: 'muted age' }, `Measured ${span(Date.now() - space.at)} ago, at ${clock(space.at)}.`),
     reading && h('p', { key: 'reading', class: 'waiting', role: 'status' }, 'Measuring…'),
     space.error && h('p', { key: 'error', class: 'error', role: 'alert' }, space.error),
     u?.missing.map(gap => h('p', { key: `gap ${gap.node}`, class: 'error', role: 'alert' }, `The figures lack ${count(gap.partitions, 'partition')}: ${silenceOf(gap.node, gap.error)}`)),
