@@ -16,6 +16,8 @@ type account struct {
 	pending Share // with the whole size of each copy
 	left    Share // pending, without the bytes that joiners have received
 	lost    int   // copies that had arrived, and are no longer in sync
+	// isEstimate says that the leader is too new to know the sizes of the pending copies.
+	isEstimate bool
 }
 
 func (a *account) total() Share {
@@ -57,13 +59,17 @@ func (l *Remaining) accountOf(op *kringv1.Operation) account {
 			pending[id].moving = pending[id].moving || moving && moves > 0
 		})
 	}
+	var received uint64
 	for i, c := range pending {
+		if c.moving {
+			received += l.Under[ring.PartitionID(i)].Bytes
+		}
 		if id, count := ring.PartitionID(i), max(len(c.receivers), c.atLeast); count > 0 {
 			l.addCopies(&a.pending, id, count, count, false)
 			l.addCopies(&a.left, id, count, count, c.moving)
 		}
 	}
-	l.addEstimates(&a, op)
+	l.addEstimates(&a, op, received)
 	return a
 }
 
@@ -128,8 +134,8 @@ func (l *Remaining) addStoredMoves(a *account, op *kringv1.Operation, pending []
 	}
 }
 
-// addEstimates completes an account for which moves are not known.
-func (l *Remaining) addEstimates(a *account, op *kringv1.Operation) {
+// addEstimates completes an account for which moves or sizes are not known. Its joiners have received so many bytes.
+func (l *Remaining) addEstimates(a *account, op *kringv1.Operation, received uint64) {
 	node, isJoin := ring.NodeID(op.GetNodeId()), op.GetKind() == state.OpJoin
 	announced := Share{Copies: op.GetCopiesTotal(), Bytes: op.GetBytesTotal()}
 	switch stalled := l.isStalled(op); {
@@ -141,10 +147,11 @@ func (l *Remaining) addEstimates(a *account, op *kringv1.Operation) {
 		off := l.nodeTarget(node).Off
 		a.expect(Share{Copies: uint32(off), Bytes: uint64(off) * l.meanCopyBytes()})
 	}
-	if l.lacksSizes(a) {
+	a.isEstimate = l.Bytes == nil || l.sizesAreGuessed && a.arrived.Bytes > 0
+	if a.isEstimate { // the announcement and the copies that have arrived say more than Bytes does
 		mean := a.arrived.Bytes / uint64(max(a.arrived.Copies, 1))
 		a.pending.Bytes = max(announced.minus(a.arrived).Bytes, mean*uint64(a.pending.Copies))
-		a.left.Bytes = a.pending.Bytes
+		a.left.Bytes = a.pending.Bytes - min(received, a.pending.Bytes)
 	}
 	onlyDeletes := a.total().Copies == 0
 	if onlyDeletes {
@@ -155,12 +162,6 @@ func (l *Remaining) addEstimates(a *account, op *kringv1.Operation) {
 	} else if onlyDeletes || op.GetMoved() == nil {
 		a.arrived = announced.minus(a.pending)
 	}
-}
-
-// lacksSizes reports whether the leader is so new that the announcement and the copies that have arrived say more about
-// the sizes than Bytes does.
-func (l *Remaining) lacksSizes(a *account) bool {
-	return l.Bytes == nil || l.sizesAreGuessed && a.arrived.Bytes > 0
 }
 
 // isStalled reports whether the plan lacks moves of op for another reason than that other moves come first.

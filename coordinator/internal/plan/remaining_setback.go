@@ -20,7 +20,8 @@ func (a *account) isBehind(other *account) bool {
 	}
 	bytes := func(s Share) float64 { return float64(s.Bytes) + float64(s.Copies)*emptyCopyBytes }
 	copies := func(s Share) float64 { return float64(s.Copies) }
-	return percent(a, bytes) < percent(other, bytes) || percent(a, copies) < percent(other, copies)
+	hasSizes := !a.isEstimate && !other.isEstimate
+	return hasSizes && percent(a, bytes) < percent(other, bytes) || percent(a, copies) < percent(other, copies)
 }
 
 // progressPeaks has the account of each open operation at the highest progress that this leader has reported.
@@ -55,7 +56,7 @@ func (l *Remaining) setbackMessage(op *kringv1.Operation, a *account) string {
 	switch {
 	case lost > 0:
 		return "progress fell: " + wording.Plural(lost, "copy") + " had arrived, and then fell out of sync"
-	case !a.isBehind(&peak) && l.lacksSizes(a) && a.arrived.Bytes > 0:
+	case !a.isBehind(&peak) && a.isEstimate && a.arrived.Bytes > 0:
 		return "progress is an estimate: the new leading coordinator has not measured the copies yet"
 	case !a.isBehind(&peak):
 		return ""

@@ -116,11 +116,11 @@ func TestNewLeaderKeepsTheProgress(t *testing.T) {
 	op.CopiesTotal, op.BytesTotal, op.Moved = 5, 5<<20, &kringv1.Amount{Copies: 2, Bytes: 2 << 20}
 	l := &Remaining{Table: newMover(3).table, planVersion: 1, peaks: &progressPeaks{byOperation: map[uint64]account{}}}
 	l.Control.Open = []*kringv1.Operation{op}
-	for _, size := range []uint64{1000, 1 << 20} {
+	for _, size := range []uint64{1000, 2 << 20} {
 		l.Bytes, l.sizesAreGuessed = func(ring.PartitionID) uint64 { return size }, size == 1000
 		p := l.Progress(op)
 		message := p.GetOperation().GetMessage()
-		require.EqualValues(t, 3<<20, p.GetBytesLeft())
+		require.Equal(t, 3*max(size, 1<<20), p.GetBytesLeft())
 		require.NotContains(t, message, "progress fell")
 		require.Equal(t, l.sizesAreGuessed, strings.Contains(message, "is an estimate"), message)
 	}
