@@ -38,6 +38,10 @@ var knownDifferences = []difference{
 		change: `(\.capacity\.(gateway|\w+\.(shared_with|waiting))|\.gateways\[\d+\]\.utilization)\b[^:]*: absent → `,
 	},
 	{
+		section: unreleased, words: "if a gateway stopped or restarted", reason: "the release called a guess complete",
+		change: `\.clients\.(unknown|\w+\.partial): absent → true`,
+	},
+	{
 		section: unreleased, words: "Pages of other origins could run values", reason: "only browsers read the header",
 		change: `header\.Cross-Origin-Resource-Policy: absent → same-origin`,
 	},
