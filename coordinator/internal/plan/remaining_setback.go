@@ -20,7 +20,8 @@ func (a *account) isBehind(other *account) bool {
 	}
 	bytes := func(s Share) float64 { return float64(s.Bytes) + float64(s.Copies)*emptyCopyBytes }
 	copies := func(s Share) float64 { return float64(s.Copies) }
-	return percent(a, bytes) < percent(other, bytes) || percent(a, copies) < percent(other, copies)
+	hasSizes := !a.isEstimate && !other.isEstimate
+	return hasSizes && percent(a, bytes) < percent(other, bytes) || percent(a, copies) < percent(other, copies)
 }
 
 // progressPeaks has the account of each open operation at the highest progress that this leader has reported.
@@ -45,7 +46,7 @@ func (p *progressPeaks) record(id uint64, a *account, open []*kringv1.Operation)
 	return peak
 }
 
-// setbackMessage returns why the progress of op is lower than it has been, or "".
+// setbackMessage returns why the progress of op is lower than it has been, or may differ from it, or "".
 func (l *Remaining) setbackMessage(op *kringv1.Operation, a *account) string {
 	peak := *a
 	if l.peaks != nil && l.planVersion > 0 { // a new leader has only estimates until its first plan
@@ -55,6 +56,8 @@ func (l *Remaining) setbackMessage(op *kringv1.Operation, a *account) string {
 	switch {
 	case lost > 0:
 		return "progress fell: " + wording.Plural(lost, "copy") + " had arrived, and then fell out of sync"
+	case !a.isBehind(&peak) && a.isEstimate && a.arrived.Bytes > 0:
+		return "progress is an estimate: the new leading coordinator has not measured the copies yet"
 	case !a.isBehind(&peak):
 		return ""
 	case more > 0:
