@@ -53,10 +53,13 @@ type Gates struct {
 
 // drain is a time in which all full lanes cut their windows. They do so together, because the nodes share their work as
 // replicas. A lane that is slower than its node's other lanes begins one itself, unless the nodes have just done so.
-type drain struct{ until, next atomic.Int64 }
+type drain struct{ from, until, next atomic.Int64 }
 
 func (d *drain) begin(now, latency, next time.Duration) {
-	d.until.Store(int64(now + 2*latency))
+	if int64(now) >= d.until.Load() {
+		d.from.Store(int64(now))
+	}
+	d.until.Store(max(d.until.Load(), int64(now+3*latency)))
 	d.next.Store(int64(now + next))
 }
 
@@ -139,6 +142,7 @@ type gate struct {
 
 	admittedAt, activeAt time.Duration // when a request last began, and when one last ended or began alone
 	measuredAt           time.Duration // when setLimit was called
+	drainedAt            time.Duration // when a drain last set least
 	deliveredBefore      int           // delivered at measuredAt
 }
 
@@ -152,7 +156,7 @@ type flight struct {
 func (g *gate) horizon() time.Duration { return max(g.grant.Horizon, minHorizon, 2*g.least) }
 
 func (g *gate) drains() bool {
-	return g.latency > g.horizon()*3/4 && int64(g.now()) < g.drain.until.Load()
+	return g.latency > minHorizon/2 && int64(g.now()) < g.drain.until.Load()
 }
 
 // stalls reports whether the lane has answered nothing within the horizon. One request may be late for its own reasons.
@@ -210,11 +214,17 @@ func (g *gate) deallocate(now time.Duration, t Ticket, served bool) {
 	if served {
 		g.delivered += t.cost
 	}
-	switch {
-	case !f.inDrain || took < g.horizon()/8: // a stall that has ended needs no drain
+	switch from := time.Duration(g.drain.from.Load()); {
+	case !f.inDrain || took < minHorizon/8: // a stall that has ended needs no drain
 		g.measure(now, took, g.delivered-f.delivered, served)
-	case served && (took < g.least || took > g.latency*2/3): // in the second case, the drain has not helped
-		g.least = took
+	case !served || t.admittedAt-from < g.latency: // the queues have had no time to drain
+	case g.drainedAt > from: // a later request may share its batch with those after the drain
+		g.least = min(g.least, took)
+	default:
+		if took > g.horizon() {
+			g.drain.next.Store(g.drain.until.Load()) // other lanes may be as slow
+		}
+		g.least, g.drainedAt = took, now
 	}
 }
 
