@@ -80,7 +80,7 @@ func (p *Printer) Figures(r *Result) {
 		p.printf(", %d keys %s, %s, seed %d",
 			r.Settings.Keys, r.Settings.Distribution, r.valuesText(), r.Settings.Seed)
 	}
-	p.printf("\n%s, %d failed (%s)", r.rateText(), r.Failed, formatErrors(r.Errors))
+	p.printf("\n%s", r.totalsText())
 	if r.CutOff > 0 {
 		p.printf(", %d cut off at the end", r.CutOff)
 	}
@@ -106,17 +106,18 @@ func (p *Printer) Figures(r *Result) {
 	p.printThresholds(r.Thresholds)
 }
 
-// rateText returns the successful operations, their time and the quotient. Throughput leaves out the time in which a
-// backlog was answered, so it follows with its own period if it differs.
-func (r *Result) rateText() string {
+// totalsText returns the successful operations, their time, the quotient and the failures. Throughput leaves out the
+// time in which a backlog was answered, so it follows with its own period if it differs.
+func (r *Result) totalsText() string {
 	seconds := r.Elapsed
 	if !r.Interrupted {
 		seconds = max(seconds, r.Settings.Duration) // the last answer may come before the end
 	}
 	rate := float64(r.Operations) / max(seconds, time.Nanosecond.Seconds())
-	text := fmt.Sprintf("%d operations in %.1f s: %.0f/s", r.Operations, seconds, rate)
+	text := fmt.Sprintf("%d operations in %.1f s: %.0f/s, %d failed (%s)",
+		r.Operations, seconds, rate, r.Failed, formatErrors(r.Errors))
 	if planned := r.Settings.Duration; planned > 0 && !r.Interrupted && math.Round(rate) != math.Round(r.Throughput) {
-		text += fmt.Sprintf(" (%.0f/s in the planned %g s)", r.Throughput, planned)
+		text += fmt.Sprintf(", %.0f/s in the planned %g s", r.Throughput, planned)
 	}
 	return text
 }
