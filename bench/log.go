@@ -91,7 +91,9 @@ func (l *HistogramLog) writeInterval(from, to time.Time, c *opStats) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.pending.Len() > maxPendingLogBytes {
-		l.writeUnlessFailed(func() error { return errors.New("its reader has stopped, so the later seconds are missing") })
+		l.writeUnlessFailed(func() error {
+			return errors.New("its reader has stopped, so the later seconds are missing")
+		})
 	}
 	if !l.wroteHeader {
 		l.writeHeader(from)

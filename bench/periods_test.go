@@ -159,7 +159,8 @@ func TestPartsOfARunAddUp(t *testing.T) {
 			require.LessOrEqual(t, r.Account.Outage, trouble.Seconds()+0.01)
 
 			var operations, seconds, rate float64
-			line := d.text.String()[strings.LastIndex(d.text.String(), fmt.Sprint("\n", r.Operations, " operations in")):]
+			text := d.text.String()
+			line := text[strings.LastIndex(text, fmt.Sprint("\n", r.Operations, " operations in")):]
 			_, err := fmt.Sscanf(line, "\n%g operations in %g s: %g/s", &operations, &seconds, &rate)
 			require.NoError(t, err)
 			require.InDelta(t, operations, seconds*rate, 0.05*rate+0.5*seconds+0.1, "the summary divides")
@@ -184,7 +185,8 @@ func (d *drawnRun) checkSeconds(t *testing.T, r *Result) {
 		got := [3]uint64{s.Operations, s.Errors["busy"], s.CutOff}
 		require.Equal(t, d.count(from, to, func(o Observation) time.Time { return o.End }), got, "second %d", i)
 		require.InDelta(t, float64(s.Operations), s.PerSecond*s.Length, 1e-6)
-		require.Equal(t, []string{fmt.Sprint(got[0]), strconv.FormatFloat(s.PerSecond, 'f', -1, 64), fmt.Sprint(got[1])},
+		require.Equal(t, []string{fmt.Sprint(got[0]), strconv.FormatFloat(s.PerSecond, 'f', -1, 64),
+			fmt.Sprint(got[1])},
 			[]string{rows[i+1][2], rows[i+1][3], rows[i+1][8]})
 		sum.add(got, s.Skipped+s.Unsent)
 		from = s.At
@@ -203,12 +205,14 @@ func (d *drawnRun) checkStages(t *testing.T, r *Result) {
 	sum.requireEqualCounts(t, r.Account)
 	if i := r.firstMissedStage(); i >= 0 {
 		own, _, _ := strings.Cut(r.Verdict(), ";")
-		require.Contains(t, own, fmt.Sprintf("p99 %s, %d failed", formatMicros(r.Stages[i].Latency.P99), r.Stages[i].Failed))
+		require.Contains(t, own, fmt.Sprintf("p99 %s, %d failed", formatMicros(r.Stages[i].Latency.P99),
+			r.Stages[i].Failed))
 	}
 	var rate float64
 	if _, err := fmt.Sscanf(r.Thresholds[0].Text, "%g/s held", &rate); err == nil {
 		seconds := min(d.interruptAt, d.stages.duration()).Seconds()
-		require.InDelta(t, float64(r.Account.Due), rate*seconds, 2+0.02*float64(r.Account.Due), "only the stages that ran")
+		require.InDelta(t, float64(r.Account.Due), rate*seconds, 2+0.02*float64(r.Account.Due),
+			"only the stages that ran")
 	}
 }
 
@@ -251,7 +255,8 @@ func TestPeriodsOfAChangeStayInTheirStage(t *testing.T) {
 	stages, err := ParseStages("3s:0-20,8s:20,1s:0,3s:60")
 	require.NoError(t, err)
 	synctest.Test(t, func(t *testing.T) {
-		c := &scriptedCluster{Memory: NewMemory(), began: time.Now(), script: []scriptedOperation{{"join", "n4", 5.4, 7.4}}}
+		c := &scriptedCluster{Memory: NewMemory(), began: time.Now(), script: []scriptedOperation{{"join", "n4",
+			5.4, 7.4}}}
 		r := runMix(t.Context(), t, Config{
 			Target: c, Events: c, Workload: mixOf(t, "put", 10, 16), Stages: stages, Pace: Pace{Workers: 8},
 		})

@@ -147,7 +147,8 @@ func (r *Result) KindTable() (header []string, rows [][]string) {
 			[]string{formatMicros(k.Service.P99), formatErrors(k.Errors), strings.Join(remarks, ", ")}))
 	}
 	if r.FailedAfter.Count > 0 {
-		rows = append(rows, slices.Concat([]string{"failed after", "-"}, latencies(r.FailedAfter), []string{"-", "-", ""}))
+		rows = append(rows, slices.Concat([]string{"failed after", "-"}, latencies(r.FailedAfter), []string{"-",
+			"-", ""}))
 	}
 	return []string{"operation", "ops/s", "p50", "p90", "p99", "p99.9", "max", "service p99", "errors", ""}, rows
 }

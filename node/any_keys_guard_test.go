@@ -30,7 +30,8 @@ func partOf(op kringv1.Op, key []byte, condition *kringv1.Condition) *kringv1.Re
 func TestVirtualTransactionBeforeThePartitionMap(t *testing.T) {
 	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
 		s, r := &session{node: c.primary(homePartition).node}, &request{mutation: new(mutation)}
-		refusal := s.admit(r, c.transaction(partOf(kringv1.Op_OP_PUT, c.a, nil), partOf(kringv1.Op_OP_PUT, c.b, nil)), 0)
+		refusal := s.admit(r, c.transaction(partOf(kringv1.Op_OP_PUT, c.a, nil), partOf(kringv1.Op_OP_PUT, c.b,
+			nil)), 0)
 		s.node.releaseInFlight(r)
 		require.NotNil(t, refusal, "the entry of the home has %d keys", len(r.mutation.entry.Parts))
 		require.Equal(t, kverr.Unavailable, refusal.Code)

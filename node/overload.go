@@ -14,8 +14,8 @@ import (
 
 // loadShedder tells the clients how much the node takes, and refuses the writes that it could not answer in time.
 //
-// Each client keeps within its grant, and lets the excess wait where it costs the node nothing. Reads from memory need no
-// refusals: the node answers them at once, so their queue is in their own stream. diskReads refuses the others.
+// Each client keeps within its grant, and lets the excess wait where it costs the node nothing. Reads from memory need
+// no refusals: the node answers them at once, so their queue is in their own stream. diskReads refuses the others.
 type loadShedder struct {
 	intake        admission.Intake
 	refusedCount  atomic.Uint64

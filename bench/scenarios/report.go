@@ -202,11 +202,13 @@ func firstOf(findings []string) string { return strings.Join(findings[:min(1, le
 func (r *Report) Err() error {
 	var wrong []string
 	if r.Lost > 0 {
-		wrong = append(wrong, fmt.Sprintf("%d acknowledged writes are lost, the first: %s", r.Lost, firstOf(r.LostFindings)))
+		wrong = append(wrong, fmt.Sprintf("%d acknowledged writes are lost, the first: %s", r.Lost,
+			firstOf(r.LostFindings)))
 	}
 	for _, v := range r.Verdicts {
 		if v.Violations > 0 {
-			wrong = append(wrong, fmt.Sprintf("%s: %d violations, the first: %s", v.Check, v.Violations, firstOf(v.Findings)))
+			wrong = append(wrong, fmt.Sprintf("%s: %d violations, the first: %s", v.Check, v.Violations,
+				firstOf(v.Findings)))
 		}
 	}
 	if text, bad := r.linearizabilityText(); bad && len(wrong) == 0 {

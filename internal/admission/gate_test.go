@@ -476,7 +476,9 @@ func TestSendersShareANode(t *testing.T) {
 			return len(c.closed(Caller{}, 500, 0, 10*time.Second).latencies)
 		}
 		var early int
-		late := during(func() { early = share(first, 0) }, func() float64 { return float64(share(second, 5*time.Second)) })
+		late := during(func() { early = share(first, 0) }, func() float64 {
+			return float64(share(second, 5*time.Second))
+		})
 		t.Log(early, late)
 		assert.Greater(t, min(float64(early), late), (float64(early)+late)/4, "neither starves")
 	})

@@ -12,7 +12,8 @@ type Grant struct {
 	Horizon time.Duration
 	// Drain asks for a part of that, until the node has measured its latency without a queue.
 	Drain bool
-	// Roomy allows at least initialWindow, because the node's disk serves many reads at once, or the node grants nothing.
+	// Roomy allows at least initialWindow, because the node's disk serves many reads at once, or the node grants
+	// nothing.
 	Roomy bool
 }
 

@@ -178,7 +178,9 @@ func TestYAMLWithTabs(t *testing.T) {
 }
 
 func TestNumbersShareOneRule(t *testing.T) {
-	for _, text := range []string{"1.000", "12.500", "+1.125", `"1.000"`, "1,000", "1__0", "1_", "nan", "inf", "1e-400"} {
+	for _, text := range []string{
+		"1.000", "12.500", "+1.125", `"1.000"`, "1,000", "1__0", "1_", "nan", "inf", "1e-400",
+	} {
 		_, errInt := Int(text, 64)
 		_, errFloat := Float(text)
 		_, _, errPercent := FloatOrPercent(text)

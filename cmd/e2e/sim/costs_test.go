@@ -107,9 +107,11 @@ func (s costSection) update(t *testing.T, recorded string) string {
 	second, third := measure(), measure()
 	for i := range rows {
 		for column, first := range &rows[i].Costs {
-			all, old := []float64{first, second[i].Costs[column], third[i].Costs[column]}, parseCosts(recorded)[rows[i].Name]
+			all := []float64{first, second[i].Costs[column], third[i].Costs[column]}
+			old := parseCosts(recorded)[rows[i].Name]
 			if len(old) > column && !costsAgree(old[column], formatCost(first), columns[column].tolerance) {
-				t.Logf("%s, %s: %s is recorded, and three runs have %.4g", rows[i].Name, columns[column].name, old[column], all)
+				t.Logf("%s, %s: %s is recorded, and three runs have %.4g", rows[i].Name, columns[column].name,
+					old[column], all)
 			}
 			rows[i].Costs[column] = stats.Median(all)
 		}

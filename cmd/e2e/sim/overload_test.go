@@ -100,7 +100,8 @@ var writers = map[string]func(*cluster) func(key string) fate{
 		redis.SetLogger(quietRedis{})
 		client := redis.NewClient(&redis.Options{
 			Addr: c.of(identity.Gateway)[0].address(redisPort), Dialer: system.Dialer(&plainDialer), MaxRetries: -1,
-			PoolSize: 10_000, ReadTimeout: time.Minute, DisableIdentity: true, ReadBufferSize: 512, WriteBufferSize: 512,
+			PoolSize: 10_000, ReadTimeout: time.Minute, DisableIdentity: true, ReadBufferSize: 512,
+			WriteBufferSize: 512,
 		})
 		return func(key string) fate {
 			err := client.Set(context.Background(), key, slowValue, 0).Err()

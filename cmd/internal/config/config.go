@@ -105,7 +105,8 @@ func (a *applier) set(s setting) error {
 		value, _ := a.lookup(variable)
 		return strings.TrimSpace(value) != ""
 	}
-	if f.Changed || hasAnnotation(f, commandLineOnly) || slices.ContainsFunc(f.Annotations[alternativeVariable], isSet) {
+	if f.Changed || hasAnnotation(f, commandLineOnly) || slices.ContainsFunc(f.Annotations[alternativeVariable],
+		isSet) {
 		return nil
 	}
 	if a.isReplaced(s) {

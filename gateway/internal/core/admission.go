@@ -25,8 +25,8 @@ var errQueueTimeout = kverr.Retry(kverr.Busy, time.Second, "the request has spen
 var errStalled = kverr.Retry(kverr.Unavailable, time.Second,
 	"the request has waited in vain for its nodes to answer earlier ones: nothing was done; try again later")
 
-// Admission decides when the requests of all frontends reach the cluster. A request for one key waits only for that key's
-// nodes. Admission also reports the queues of the budgets.
+// Admission decides when the requests of all frontends reach the cluster. A request for one key waits only for that
+// key's nodes. Admission also reports the queues of the budgets.
 type Admission struct {
 	core           *Core
 	gates          *admission.Gates
@@ -34,7 +34,9 @@ type Admission struct {
 	overloadReport admission.OverloadReport
 }
 
-var laneKinds = map[string]admission.Kind{"read": admission.Read, "write": admission.Write, "listing": admission.Listing}
+var laneKinds = map[string]admission.Kind{
+	"read": admission.Read, "write": admission.Write, "listing": admission.Listing,
+}
 
 func newAdmission(c *Core) *Admission {
 	a := &Admission{core: c, gates: admission.NewGates()}

@@ -250,7 +250,8 @@ func TestPageStartsOneChangeDespiteFaults(t *testing.T) {
 	p := openFlakyPage(t)
 	for _, fault := range pageFaults {
 		for _, form := range [][3]string{
-			{"Set weight…", "Set the weight of n3", "n3 gets a new weight"}, {"Remove…", "Remove n3", "n3 is being removed"},
+			{"Set weight…", "Set the weight of n3", "n3 gets a new weight"}, {"Remove…", "Remove n3",
+				"n3 is being removed"},
 		} {
 			p.control.changes.Store(0)
 			p.Click("n3")

@@ -161,7 +161,8 @@ func TestPageTellsWhatHappens(t *testing.T) {
 			"The join of n3 was undone", "1 copy still to move back",
 		},
 		{"no operations", `s.operations = null`, "Moves are not known", "have not reported"},
-		{"no moves", `more('n4'); down('n2', 4e4); s.rebalance = null`, "n2 is down. Every key still answers", "not known"},
+		{"no moves", `more('n4'); down('n2', 4e4); s.rebalance = null`, "n2 is down. Every key still answers",
+			"not known"},
 		{"old state", `s.at -= 9000`, "Connecting", "as of"},
 		{"levelling", `s.rebalance.moves_left = 1`, "Evening out the load", "1 copy still to move."},
 	} {

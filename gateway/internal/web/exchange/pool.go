@@ -52,7 +52,8 @@ func (p *Pool) Begin(w http.ResponseWriter, r *http.Request) *Exchange {
 	now := time.Now()
 	*x = Exchange{
 		ResponseWriter: w, pool: p, Request: r, Started: now, LatencyStart: now, requestID: incomingRequestID(r.Header),
-		requestNumber: p.lastRequestNumber.Add(1), headerValues: x.headerValues[:0], headerFields: x.headerFields[:0], Conn: c, connWait: waited,
+		requestNumber: p.lastRequestNumber.Add(1), headerValues: x.headerValues[:0],
+		headerFields: x.headerFields[:0], Conn: c, connWait: waited,
 		Memory: core.MemoryCharge{Memory: p.core.AnswerMemory},
 	}
 	if r.ContentLength != 0 {

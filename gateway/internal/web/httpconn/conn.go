@@ -52,8 +52,8 @@ type Conn struct {
 	answerState
 }
 
-// BeginAnswer precedes the answer to a request. It returns the request's connection, and how long the request has waited
-// there. The connection is nil if net/http has it unwrapped, or if it belongs to another server.
+// BeginAnswer precedes the answer to a request. It returns the request's connection, and how long the request has
+// waited there. The connection is nil if net/http has it unwrapped, or if it belongs to another server.
 func BeginAnswer(r *http.Request) (c *Conn, waited time.Duration) {
 	if c, _ = r.Context().Value(connKey{}).(*Conn); c != nil {
 		c.answering.Store(true) // until net/http reports the connection idle
