@@ -26,8 +26,8 @@ on different nodes. Gateways send each request directly to the right node. Coord
 reads and writes continue without them.
 
 You can also set every flag in the environment (--min-insync as KRING_MIN_INSYNC) and in a YAML file given by
---config. The file's keys are the names of the flags; keys below a command's name apply to that command only. Flags
-override the environment, and the environment overrides the file.
+--config. The file's keys are the names of the flags; keys below a command's name apply to it and its subcommands.
+Flags override the environment, and the environment overrides the file.
 
 Exit codes: 0 success; 1 failure; 2 wrong usage; 3 not found; 4 precondition failed; 5 outcome unknown (the change may
 or may not have been applied); 6 this node was removed.`

@@ -72,7 +72,7 @@ func parseNumber(s string) (value *big.Rat, ok bool) {
 func isAmbiguous(s string) bool {
 	unsigned, _ := cutSign(unquote(s))
 	before, after, _ := strings.Cut(unsigned, ".")
-	return countDigits(before) == len(before) && strings.Trim(before, "0") != "" &&
+	return countDigits(before) == len(before) && len(before) <= 3 && strings.Trim(before, "0") != "" &&
 		len(after) == 3 && strings.Trim(after, "0123456789") == ""
 }
 

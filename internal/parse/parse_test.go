@@ -191,7 +191,9 @@ func TestNumbersShareOneRule(t *testing.T) {
 			require.Error(t, err, "function %d with %s", i, text)
 		}
 	}
-	for text, want := range map[string]float64{"0.125": 0.125, "1.1250": 1.125, "0x10": 16, "9.091%": 9.091} {
+	for text, want := range map[string]float64{
+		"1234.567": 1234.567, "0.125": 0.125, "1.1250": 1.125, "0x10": 16, "9.091%": 9.091,
+	} {
 		f, _, err := FloatOrPercent(text)
 		require.NoError(t, err, text)
 		require.Equal(t, want, f, text)

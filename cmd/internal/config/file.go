@@ -181,6 +181,9 @@ func (s sections) read(mapping *yaml.Node, owner, cmd *cobra.Command) error {
 			}
 		case !flags[name]:
 			return fmt.Errorf("line %d: %w", node.Line, unknownKeyError(name, owner, cmd))
+		case owner == cmd && owner.HasParent() && cmd.Flags().Lookup(name) == nil:
+			return fmt.Errorf("line %d: %s has no flag --%s: move the key into the section of its subcommand",
+				node.Line, commandName(owner.Root(), owner), name)
 		case twice:
 			return fmt.Errorf("line %d: %s is given twice", node.Line, name)
 		default:

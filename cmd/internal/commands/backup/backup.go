@@ -81,7 +81,7 @@ func newKeysBackup() *cobra.Command {
 	flags.BoolVar(&f.takeOptions.AllowUnencrypted, "no-encryption", false, "do not encrypt, although the last backup in TARGET is encrypted")
 	flags.BoolVar(&f.takeOptions.TakeOver, "take-over", false, "continue the backups of another cluster, which this one replaces")
 	flags.BoolVar(&f.newTarget, "new-target", false, "begin again in a TARGET whose backups have disappeared")
-	config.Exclude(flags, "encrypt-to", "no-encryption")
+	config.Replace(flags, "encrypt-to", "no-encryption") // a stray variable must not store values in the clear
 	cmd.AddCommand(newBackupList(), newBackupVerify(), newBackupChanges(), newBackupPrune(), newBackupDelete(), newBackupRelease(), newBackupKeygen())
 	return cmd
 }
