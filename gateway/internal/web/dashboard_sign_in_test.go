@@ -43,7 +43,8 @@ func TestPageHidesTheAddressesOfEarlierSignIns(t *testing.T) {
 	lacksAnn := func() {
 		t.Helper()
 		var all string
-		p.Eval(`location.href + document.body.innerText + [...document.querySelectorAll('input')].map(i => i.value)`, &all)
+		p.Eval(`location.href + document.body.innerText +
+			[...document.querySelectorAll('input')].map(i => i.value)`, &all)
 		require.NotRegexp(t, `\bann\b|2Fann`, all)
 	}
 	const link = "#/keys?key=shop%2Fann%2Fcart"

@@ -218,7 +218,7 @@ async function request(path, { headers, ...options }) {
   if (/[^!-~]/.test(token)) throw lock('this is no token: it has a space, or a character that is invisible or not ASCII')
   const sent = token, at = location.hash
   const answer = await fetch(path, { ...options, cache: 'no-store', headers: sent ? { ...headers, Authorization: `Bearer ${sent}` } : headers })
-  if (answer.status === 403) refusedAt = at
+  if (answer.status === 403 && (options.method ?? 'GET') === 'GET') refusedAt = at // a refused write was no link
   if (answer.ok && !hasData) {
     hasData = true
     claimAddress()
