@@ -25,14 +25,16 @@ func TestLimitsInAnswersToNodes(t *testing.T) {
 			require.NoError(t, err)
 			return resp.GetTransferLimits().GetBytesPerSecond() == state.DefaultNodeBytesPerSecond
 		})
-		resp, err := c.processes[0].client().Heartbeat(timeout(t), &kringv1.HeartbeatRequest{
-			ClusterId: n.clusterID, Id: "g1", Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY,
-			NewestLevel: ring.NewestLevel,
-			Latency:     &kringv1.LatencyCounts{UpperMicros: []uint64{1000}, Counts: []uint64{1000}, OverMillis: 200},
-		})
-		require.NoError(t, err)
-		require.Nil(t, resp.GetTransferLimits())
-		await.Until(t, "client latency", func() bool {
+		await.Until(t, "client latency", func() bool { // the figures of a silent gateway are not known
+			resp, err := c.processes[0].client().Heartbeat(timeout(t), &kringv1.HeartbeatRequest{
+				ClusterId: n.clusterID, Id: "g1", Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY,
+				NewestLevel: ring.NewestLevel,
+				Latency: &kringv1.LatencyCounts{
+					UpperMicros: []uint64{1000}, Counts: []uint64{1000}, OverMillis: 200,
+				},
+			})
+			require.NoError(t, err)
+			require.Nil(t, resp.GetTransferLimits())
 			var r kringv1.GetRebalanceResponse
 			c.processes[0].coordinator.moves.Report(&r, time.Now())
 			return r.GetClients().GetP99Micros() >= 1000

@@ -40,7 +40,8 @@ type frameAges struct {
 }
 
 func (a *frameAges) observe(frame *kringv1.BatchRequest, now replica.Time) {
-	if a.latest = 0; frame.SentAtMillis == 0 {
+	a.latest = 0
+	if frame.SentAtMillis == 0 {
 		return
 	}
 	a.latest = time.Duration(clockMillis(now)-min(frame.SentAtMillis, clockMillis(now))) * time.Millisecond

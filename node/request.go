@@ -325,12 +325,14 @@ func (n *Node) submitBatch(b *eventBatch) {
 	b.proposals = n.prefetchProposalStates(b.proposals)
 	n.engine.withCore(func(t replica.Time, core *replica.Core) {
 		for i := range b.reads {
-			if core.Step(t, &b.reads[i]); b.reads[i].Result == replica.ReadWaits {
+			core.Step(t, &b.reads[i])
+			if b.reads[i].Result == replica.ReadWaits {
 				b.parked = append(b.parked, b.reads[i].Token.(*request).response.Id)
 			}
 		}
 		for _, p := range b.proposals {
-			if core.Step(t, p); p.Parked {
+			core.Step(t, p)
+			if p.Parked {
 				b.parked = append(b.parked, p.Token.(*request).response.Id)
 			}
 		}

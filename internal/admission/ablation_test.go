@@ -170,7 +170,8 @@ func drainsOfASaturatedNode(*testing.T) (drains float64) {
 	c := newCluster(500)
 	return during(func() { c.closed(Caller{}, 500, 0, 10*time.Second) }, func() float64 {
 		for range 1000 {
-			if <-time.After(10 * ms); int64(c.gates.now()) < c.gates.drain.until.Load() {
+			<-time.After(10 * ms)
+			if int64(c.gates.now()) < c.gates.drain.until.Load() {
 				drains++
 			}
 		}

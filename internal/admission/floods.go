@@ -64,7 +64,8 @@ func (f *floods) record(now time.Duration, c Caller, waited time.Duration) {
 	if waited > 0 {
 		known.timeouts, known.timeout = known.timeouts+1, min(cmp.Or(known.timeout, waited), waited)
 	}
-	if f.byClient[c] = known; known.timeouts >= minTimeouts {
+	f.byClient[c] = known
+	if known.timeouts >= minTimeouts {
 		f.anyUntil.Store(int64(known.until))
 	}
 }

@@ -148,9 +148,9 @@ type gate struct {
 
 // flight is the state of a gate when it admitted a request.
 type flight struct {
-	ahead, delivered, generation int
-	inDrain, isProbe             bool
-	grant                        atomic.Pointer[Grant] // came with the answer; nil: none did
+	delivered, generation int
+	inDrain, isProbe      bool
+	grant                 atomic.Pointer[Grant] // came with the answer; nil: none did
 }
 
 func (g *gate) horizon() time.Duration { return max(g.grant.Horizon, minHorizon, 2*g.least) }
@@ -190,7 +190,7 @@ func (g *gate) allocate(t Ticket) Ticket {
 	}
 	t.cost = min(t.cost, max(g.window()/minInFlight, 1))
 	t.flight = &flight{
-		ahead: g.inFlight, delivered: g.delivered, generation: g.generation,
+		delivered: g.delivered, generation: g.generation,
 		inDrain: g.drains(), isProbe: t.admittedAt-g.activeAt >= minPause,
 	}
 	g.inFlight, g.admittedAt = g.inFlight+t.cost, t.admittedAt
@@ -200,11 +200,13 @@ func (g *gate) allocate(t Ticket) Ticket {
 func (g *gate) deallocate(now time.Duration, t Ticket, served bool) {
 	f, took := t.flight, now-t.admittedAt
 	if grant := f.grant.Load(); grant != nil {
-		if g.grant = grant; grant.Drain {
+		g.grant = grant
+		if grant.Drain {
 			g.drain.begin(now, took, 2*drainPeriod*minHorizon)
 		}
 	}
-	if g.activeAt, g.fresh = now, false; f.generation != g.generation {
+	g.activeAt, g.fresh = now, false
+	if f.generation != g.generation {
 		return
 	}
 	g.inFlight -= t.cost

@@ -139,7 +139,8 @@ func (q *queues) tick() {
 		}
 	}
 	q.admitWaiters(now)
-	if q.ticking = q.active.Len() > 0; q.ticking {
+	q.ticking = q.active.Len() > 0
+	if q.ticking {
 		time.AfterFunc(tickInterval, q.tick)
 	}
 }

@@ -61,69 +61,69 @@ func (f *slowLogFile) WriteAt(b []byte, offset int64) (int, error) {
 	return f.File.WriteAt(b, offset)
 }
 
-// fate is what a caller knows about its write.
-type fate int
+// writeEffect is what a caller knows about its write.
+type writeEffect int
 
 const (
-	fateApplied fate = iota
-	fateRefused
-	fateUnknown
+	effectApplied writeEffect = iota
+	effectRefused
+	effectUnknown
 )
 
 // writers open an interface. Its callers give up after giveUpTime, which only the Go client knows. Those of Redis's
 // port wait, because a simulated connection does not show that its client has left.
-var writers = map[string]func(*cluster) func(key string) fate{
-	"go": func(c *cluster) func(string) fate {
+var writers = map[string]func(*cluster) func(key string) writeEffect{
+	"go": func(c *cluster) func(string) writeEffect {
 		client := c.openClient()
-		return func(key string) fate {
+		return func(key string) writeEffect {
 			ctx, cancel := context.WithTimeout(context.Background(), giveUpTime)
 			defer cancel()
 			_, err := client.Put(ctx, []byte(key), []byte(slowValue))
-			return fateOf(err == nil, kverr.OutcomeOf(kverr.CodeOf(err)) == kverr.OutcomeNone)
+			return effectOf(err == nil, kverr.OutcomeOf(kverr.CodeOf(err)) == kverr.OutcomeNone)
 		}
 	},
-	"rest": func(c *cluster) func(string) fate {
+	"rest": func(c *cluster) func(string) writeEffect {
 		transport := &http.Transport{DialContext: system.Dialer(&plainDialer), MaxIdleConnsPerHost: 10_000}
 		client, base := http.Client{Transport: transport, Timeout: giveUpTime}, c.gateways()[0]+"/v1/kv/"
-		return func(key string) fate {
+		return func(key string) writeEffect {
 			answer, err := client.Do(need(http.NewRequestWithContext(context.Background(), http.MethodPut, base+key,
 				strings.NewReader(slowValue))))
 			if err != nil {
-				return fateUnknown
+				return effectUnknown
 			}
 			defer answer.Body.Close()
 			body, err := io.ReadAll(answer.Body)
-			return fateOf(answer.StatusCode < 300, err == nil && bytes.Contains(body, []byte(`"outcome":"none"`)))
+			return effectOf(answer.StatusCode < 300, err == nil && bytes.Contains(body, []byte(`"outcome":"none"`)))
 		}
 	},
-	"redis": func(c *cluster) func(string) fate {
+	"redis": func(c *cluster) func(string) writeEffect {
 		redis.SetLogger(quietRedis{})
 		client := redis.NewClient(&redis.Options{
 			Addr: c.of(identity.Gateway)[0].address(redisPort), Dialer: system.Dialer(&plainDialer), MaxRetries: -1,
 			PoolSize: 10_000, ReadTimeout: time.Minute, DisableIdentity: true, ReadBufferSize: 512,
 			WriteBufferSize: 512,
 		})
-		return func(key string) fate {
+		return func(key string) writeEffect {
 			err := client.Set(context.Background(), key, slowValue, 0).Err()
-			return fateOf(err == nil, err != nil && strings.HasPrefix(err.Error(), "UNAVAILABLE"))
+			return effectOf(err == nil, err != nil && strings.HasPrefix(err.Error(), "UNAVAILABLE"))
 		}
 	},
 }
 
-func fateOf(applied, refused bool) fate {
+func effectOf(applied, refused bool) writeEffect {
 	switch {
 	case applied:
-		return fateApplied
+		return effectApplied
 	case refused:
-		return fateRefused
+		return effectRefused
 	}
-	return fateUnknown
+	return effectUnknown
 }
 
 // offered has the results of an open loop.
 type offered struct {
 	mu        sync.Mutex
-	fates     [fateUnknown + 1]int
+	effects   [effectUnknown + 1]int
 	latencies []time.Duration // of the applied writes
 	within    int             // the writes that were applied while the loop ran
 }
@@ -134,11 +134,11 @@ func (o *offered) p99() time.Duration {
 }
 
 func (o *offered) String() string {
-	return fmt.Sprintf("applied, refused and unknown: %v; %d in time; p99 %v", o.fates, o.within, o.p99())
+	return fmt.Sprintf("applied, refused and unknown: %v; %d in time; p99 %v", o.effects, o.within, o.p99())
 }
 
 // offer writes the keys in turn, at a fixed rate.
-func (c *cluster) offer(write func(string) fate, keys []string, rate int) *offered {
+func (c *cluster) offer(write func(string) writeEffect, keys []string, rate int) *offered {
 	o, end := &offered{}, time.Now().Add(offerFor)
 	c.outside(func() {
 		var callers sync.WaitGroup
@@ -148,10 +148,11 @@ func (c *cluster) offer(write func(string) fate, keys []string, rate int) *offer
 				f := write(keys[i%len(keys)])
 				o.mu.Lock()
 				defer o.mu.Unlock()
-				if o.fates[f]++; f == fateApplied {
+				o.effects[f]++
+				if f == effectApplied {
 					o.latencies = append(o.latencies, time.Since(began))
 				}
-				if f == fateApplied && time.Now().Before(end) {
+				if f == effectApplied && time.Now().Before(end) {
 					o.within++
 				}
 			})
@@ -164,9 +165,9 @@ func (c *cluster) offer(write func(string) fate, keys []string, rate int) *offer
 
 // checkOverload checks a load above the capacity, which is in writes a second. One in so many outcomes may be unknown.
 func (c *cluster) checkOverload(o *offered, capacity, unknownIn int) {
-	sent := o.fates[fateApplied] + o.fates[fateRefused] + o.fates[fateUnknown]
+	sent := o.effects[effectApplied] + o.effects[effectRefused] + o.effects[effectUnknown]
 	c.check(progress, o.within >= capacity*int(offerFor/time.Second)*85/100, "too few writes succeed: %v", o)
-	c.check(progress, o.fates[fateUnknown] <= sent/unknownIn, "too many outcomes are unknown: %v", o)
+	c.check(progress, o.effects[effectUnknown] <= sent/unknownIn, "too many outcomes are unknown: %v", o)
 }
 
 // slowCluster returns a cluster with so many slow nodes, and keys with and without a copy on the first node.
@@ -190,28 +191,30 @@ func (w *world) slowCluster(nodes, slow int) (c *cluster, onFirst, others []stri
 	return c, onFirst, others
 }
 
-var overloads = map[string]func(*world, func(*cluster) func(string) fate){
-	"one-slow-node": func(w *world, open func(*cluster) func(string) fate) {
+var overloads = map[string]func(*world, func(*cluster) func(string) writeEffect){
+	"one-slow-node": func(w *world, open func(*cluster) func(string) writeEffect) {
 		c, slowKeys, fastKeys := w.slowCluster(4, 1)
 		write := open(c)
 		wait := c.beside(func() {
 			o := c.offer(write, fastKeys, slowRate)
-			c.check(progress, o.fates[fateRefused]+o.fates[fateUnknown] == 0, "writes of other keys fail: %v", o)
+			c.check(progress, o.effects[effectRefused]+o.effects[effectUnknown] == 0,
+				"writes of other keys fail: %v", o)
 			c.check(progress, o.p99() < 50*time.Millisecond, "the slow node delays other keys: %v", o)
 		})
 		c.checkOverload(c.offer(write, slowKeys, 3*slowRate), slowRate, 500)
 		wait()
 	},
-	"all-slow": func(w *world, open func(*cluster) func(string) fate) {
+	"all-slow": func(w *world, open func(*cluster) func(string) writeEffect) {
 		c, keys, _ := w.slowCluster(3, 3)
 		write := open(c)
 		c.checkOverload(c.offer(write, keys, 3*slowRate), slowRate, 500)
 		c.sleep(time.Second)
 		after := c.offer(write, keys, slowRate/2)
-		c.check(progress, after.fates[fateRefused]+after.fates[fateUnknown] == 0, "it does not recover: %v", after)
+		c.check(progress, after.effects[effectRefused]+after.effects[effectUnknown] == 0,
+			"it does not recover: %v", after)
 	},
 	// Two disks become slow without being saturated. Only one of them can be sidelined.
-	"slow-syncs": func(w *world, open func(*cluster) func(string) fate) {
+	"slow-syncs": func(w *world, open func(*cluster) func(string) writeEffect) {
 		c, keys, others := w.slowCluster(5, 0)
 		keys = append(keys, others...)
 		c.random.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
@@ -224,10 +227,11 @@ var overloads = map[string]func(*world, func(*cluster) func(string) fate){
 		})
 		c.offer(write, keys, slowRate)
 		o := c.offer(write, keys, slowRate)
-		c.check(progress, o.fates[fateRefused]+o.fates[fateUnknown] == 0, "slow lanes have stayed narrow: %v", o)
+		c.check(progress, o.effects[effectRefused]+o.effects[effectUnknown] == 0,
+			"slow lanes have stayed narrow: %v", o)
 	},
 	// Six nodes serve twice the rate of three.
-	"drain": func(w *world, open func(*cluster) func(string) fate) {
+	"drain": func(w *world, open func(*cluster) func(string) writeEffect) {
 		c, keys, others := w.slowCluster(6, 6)
 		keys = append(keys, others...)
 		c.random.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
