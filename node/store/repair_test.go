@@ -302,6 +302,22 @@ func TestDamagedManifest(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
+func TestCheckOfAGrowingLogEnds(t *testing.T) {
+	options := largeOptions(vfs.NewMem())
+	options.SegmentBytes = 8 << 10
+	l, reads := newLarge(t, options), 0
+	l.put("first", "v")
+	require.NoError(t, repairs(l.Store).CheckFiles(func(int) error {
+		reads++
+		require.Less(t, reads, 10, "the check follows the log")
+		for range 3 {
+			l.put("more", string(bytes.Repeat([]byte{'v'}, 10<<10)))
+		}
+		return nil
+	}))
+	require.Positive(t, reads)
+}
+
 // TestDamagedSegmentWithWaitingEntries: entries of another partition are never applied, as in a copy that has moved away.
 func TestDamagedSegmentWithWaitingEntries(t *testing.T) {
 	fs := vfs.NewMem()

@@ -49,10 +49,20 @@ func (l *Log) RotatePastDamage() error {
 	return l.WaitDurable(end)
 }
 
-// Check verifies the durable frames of all segments, and records damage. It calls pace with the length of each read,
-// and ends if that returns an error.
+// Check verifies the durable frames of the present segments, and records damage. Later ones are left for the next
+// check,
+// because the log may grow faster than a check may read. It calls pace with the length of each read, and ends if that
+// returns an error.
 func (l *Log) Check(pace func(bytes int) error) error {
-	for number, length := l.nextDurableSegment(0); number != 0; number, length = l.nextDurableSegment(number) {
+	var numbers []uint64
+	for number, _ := l.nextDurableSegment(0); number != 0; number, _ = l.nextDurableSegment(number) {
+		numbers = append(numbers, number)
+	}
+	for _, number := range numbers {
+		present, length := l.nextDurableSegment(number - 1)
+		if present != number { // the log has dropped it
+			continue
+		}
 		if err := pace(int(length)); err != nil {
 			return err
 		}
