@@ -26,7 +26,12 @@ func (r *round) restWriteOptions() {
 	inRound := strings.NewReplacer("@", r.prefix).Replace
 	for range 2 {
 		body := inRound(`{"key":"@order","value":"paid"}` + "\n" + `{"op":"incr","key":"@n","by":3}`)
-		r.contains(r.call(200, "POST", api.BatchPath+"?atomic=true", body, once...).body, `"number":3`)
+		var a answer
+		r.until("the first transaction has released its keys", func() bool {
+			a = r.send("POST", api.BatchPath+"?atomic=true", body, once...)
+			return !strings.Contains(a.body, "is under way")
+		})
+		r.contains(a.body, `"number":3`)
 
 		body = inRound(fmt.Sprintf(`{"op":"touch","key":"@order","expires":%q,"return_value":true}`, expires) +
 			"\n" + `{"op":"delete","key":"@order","return_value":true}`)

@@ -209,8 +209,11 @@ func (a *allCalls) requireNoPages(t *testing.T) {
 	}))
 }
 
-// lateInRedis matches the errors at the end of a command's time. Their text is that of the last attempt.
-var lateInRedis = regexp.MustCompile(`^-(UNAVAILABLE|UNCERTAIN) `)
+// excusedOnce matches what may end one round of a scene on a healthy cluster:
+//   - Redis's port has a fixed timeout of under 3 s, which a slow machine can miss beside all other scenes.
+//   - A continuous backup has a gap if a partition moves to a copy without history.
+var excusedOnce = regexp.MustCompile(
+	`(?s)^-(UNAVAILABLE|UNCERTAIN) |until the stream has a change.*the period has ended`)
 
 // playOnHealthyCluster runs all scenes. The calls take turns between a gateway with TLS and one without.
 func playOnHealthyCluster(t *testing.T) *allCalls {
@@ -234,13 +237,12 @@ func allScenes() map[string]func(*round) {
 // playAll plays scenes on a healthy cluster.
 func (a *allCalls) playAll(t *testing.T, played map[string]func(*round), duration time.Duration) {
 	t.Helper()
-	// Redis's port has a fixed timeout of under 3 s, which a slow machine can miss beside all other scenes. A scene may do that once.
 	var firstLate sync.Map
 	excused := func(f finding) bool {
 		if a.mayCutAnswers && strings.Contains(f.text, io.ErrUnexpectedEOF.Error()) {
 			return true
 		}
-		if !lateInRedis.MatchString(f.text) {
+		if !excusedOnce.MatchString(f.text) {
 			return false
 		}
 		first, _ := firstLate.LoadOrStore(filepath.Dir(filepath.Clean(f.scene)), f.scene)
