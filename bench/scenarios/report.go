@@ -156,17 +156,17 @@ func (r *scenarioRun) summarizeStep(s *step, until time.Duration, after map[uint
 
 // addSeconds adds the seconds that end between the start of the step and that of the next one, so that no failure
 // counts for two steps.
-func (t *Step) addSeconds(seconds []bench.Second, until time.Duration) {
+func (s *Step) addSeconds(seconds []bench.Second, until time.Duration) {
 	const timerDelay = 0.05 // steps begin at whole seconds, just before or after the previous second is closed
 	for _, second := range seconds {
-		if end := second.At - timerDelay; end <= t.At || end > until.Seconds() {
+		if end := second.At - timerDelay; end <= s.At || end > until.Seconds() {
 			continue
 		}
 		if second.Operations > 0 {
-			t.WorstP99 = max(t.WorstP99, second.P99)
+			s.WorstP99 = max(s.WorstP99, second.P99)
 		}
 		for _, n := range second.Errors {
-			t.Failed += n
+			s.Failed += n
 		}
 	}
 }

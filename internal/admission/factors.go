@@ -21,7 +21,7 @@ var (
 	initialWindow = 128                    // lets a burst into an idle lane begin at full speed
 	minHorizon    = 125 * time.Millisecond // fills a node's batches, and leaves the callers time
 	drainDivisor  = 4                      // divides the windows while a node measures its latency without a queue
-	drainPeriod   = time.Duration(32)      // horizons lie between two drains, because a slow node idles in them
+	drainPeriod   = 4 * time.Second        // lies between two drains, because a slow node idles in them
 
 	tickInterval  = 50 * time.Millisecond   // lets a refusal precede the caller's timeout
 	shortWait     = 100 * time.Millisecond  // explains no failure, so callers that cancel at once are no flood

@@ -202,7 +202,7 @@ func (g *gate) deallocate(now time.Duration, t Ticket, served bool) {
 	if grant := f.grant.Load(); grant != nil {
 		g.grant = grant
 		if grant.Drain {
-			g.drain.begin(now, took, 2*drainPeriod*minHorizon)
+			g.drain.begin(now, took, 2*drainPeriod)
 		}
 	}
 	g.activeAt, g.fresh = now, false
@@ -240,7 +240,7 @@ func (g *gate) measure(now, took time.Duration, answered int, served bool) {
 	case took > horizon:
 		g.setLimit(now, measured)
 		if served && g.waiting.Load() > 0 && int64(now) >= g.drain.next.Load() {
-			g.drain.begin(now, took, drainPeriod*minHorizon)
+			g.drain.begin(now, took, drainPeriod)
 		}
 	case served && passed > horizon: // a window that is not used proves nothing
 		g.setLimit(now, max(g.limit/2, scale(g.delivered-g.deliveredBefore, horizon, passed)))

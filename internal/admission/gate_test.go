@@ -459,7 +459,12 @@ func TestOnlyASlowNodeRaisesItsHorizon(t *testing.T) {
 func TestWindowFollowsARisingDistance(t *testing.T) {
 	virtual(t, "from 0 to 300 ms", func(t *testing.T) {
 		c, began := newCluster(10_000), time.Now()
-		c.distance = func() time.Duration { return min(time.Since(began)/time.Second, 1) * 300 * ms }
+		c.distance = func() time.Duration {
+			if time.Since(began) < time.Second {
+				return 0
+			}
+			return 300 * ms
+		}
 		got := c.open(Caller{}, 500, 10*time.Second, 5*time.Second)
 		require.Zero(t, got.refused+got.unknown)
 		require.Less(t, got.latencies[len(got.latencies)-1], 400*ms)

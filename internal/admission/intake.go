@@ -73,7 +73,7 @@ func (in *Intake) Observe(now, took time.Duration, ahead int64) {
 	case before.Drain && r.latency > before.latency*2/3 && r.latency > horizon*2/3: // it may still be rising
 		r.Horizon = min(2*r.latency, maxDelay)
 	case before.Drain:
-		r.Horizon, in.nextDrain = min(2*r.latency, horizon), now+drainPeriod*horizon
+		r.Horizon, in.nextDrain = min(2*r.latency, horizon), now+drainPeriod
 	case r.latency > horizon*3/4:
 		r.Drain = now >= in.nextDrain
 	case mean < horizon/4:

@@ -5,7 +5,6 @@ import (
 	"testing/synctest"
 	"time"
 
-
 	"github.com/kringdb/kring/internal/testkit/ablation"
 	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
@@ -68,4 +67,3 @@ func evictedProbes(t *testing.T) float64 {
 	joinQuietFrom(t, slots, "proxy", 0)
 	return float64(slots.Stats().Refused)
 }
-
