@@ -55,7 +55,8 @@ func (d *dashboard) awaitTrueStory(t *testing.T, nodes, down, replicas int) {
 	await.Until(t, "the page tells what clients get", func() bool {
 		var stories []string
 		d.Eval(`Promise.all([import('/dashboard/story.js'), import('/dashboard/feed.js')]).then(([{ story }, { state, now }]) =>
-			[0, 15 * 6e4, 5 * 36e5].map(later => story(state, now() + later, false)).map(s => s.title + ' | ' + s.text))`, &stories)
+			[0, 15 * 6e4, 5 * 36e5].map(later => story({ ...state, at: state.at + later }, now() + later, false))
+				.map(s => s.title + ' | ' + s.text))`, &stories)
 		refused := d.refusedPartitions(t)
 		last = fmt.Sprintf("%d refuse; %s", refused, stories[0])
 		var want string
